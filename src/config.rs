@@ -1,19 +1,27 @@
 //! Configuration: what a cluster is, as data, and an options struct per component, each field
 //! with its reason. A configuration file names only what it changes.
+//!
+//! The comments of the options are their manual: `scripts/fix` writes them into `docs/settings.md`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 mod load;
+pub mod pem;
+mod quantity;
+pub mod reference;
 mod state;
+pub mod text;
 pub mod units;
 
-pub use load::{ConfigError, ConfigProblem, MAX_NODES};
+pub use load::{ConfigError, ConfigProblem, MAX_NODES, read_toml};
 pub use state::StateOptions;
 
+use self::quantity::{SizeSetting, TimeSetting};
 use crate::id::{ClusterId, NodeId};
 
 /// Everything one node is started with.
@@ -100,7 +108,7 @@ impl ClusterConfig {
 }
 
 /// Settings of the components.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, PartialEq)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct NodeOptions {
     /// Connections.
@@ -122,18 +130,19 @@ pub struct NodeOptions {
 }
 
 /// Settings of the connections between nodes.
-#[derive(Debug, Clone, Serialize, Deserialize, PartialEq)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct NetOptions {
     /// A peer silent for this long is down; it may take one `keep_alive` longer. Lower finds
     /// deaths sooner, and takes pauses for them.
-    #[serde(with = "millis")]
+    #[serde(with = "TimeSetting")]
     pub silence: Duration,
     /// How often a silent connection is kept alive; at least three must fit into `silence`.
-    #[serde(with = "millis")]
+    #[serde(with = "TimeSetting")]
     pub keep_alive: Duration,
-    /// Most bytes queued to one peer and service before `send` refuses; at least the longest
+    /// Most bytes queued to one peer and service before more is refused; at least the longest
     /// message, about 2.1 MiB.
+    #[serde(with = "SizeSetting")]
     pub queue_bytes: usize,
 }
 
@@ -148,24 +157,24 @@ impl Default for NetOptions {
 }
 
 /// Settings of Raft and of node sessions.
-#[derive(Debug, Clone, Serialize, Deserialize, PartialEq)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct ConsensusOptions {
-    /// One Raft tick, at least 5 ms. Heartbeats go every 2, elections start after 10 to 20 without
+    /// One Raft tick, at least 10 ms. Heartbeats go every 2, elections start after 10 to 20 without
     /// one. Lower replaces a dead leader sooner, and takes a busy or slow one for dead.
-    #[serde(with = "millis")]
+    #[serde(with = "TimeSetting")]
     pub tick: Duration,
     /// How long a session lasts after a renewal was sent, at least 10 ticks. Lower tells sooner
     /// that a node is lost, and takes pauses for it; it should outlast the election of a leader
     /// (20 ticks and a little), else every change of leader stops all nodes for a moment.
-    #[serde(with = "millis")]
+    #[serde(with = "TimeSetting")]
     pub session: Duration,
     /// Applied entries after which a snapshot is taken and the log compacted. Lower makes starts
     /// quicker and writes more; nodes that were away longer than that catch up by snapshot.
     pub snapshot_after: u64,
     /// How long a voter is down before another node votes in its place. Lower restores the
     /// tolerance of failures sooner, and replaces nodes that only restart.
-    #[serde(with = "millis")]
+    #[serde(with = "TimeSetting")]
     pub replace_after: Duration,
 }
 
@@ -181,7 +190,7 @@ impl Default for ConsensusOptions {
 }
 
 /// Settings of instances.
-#[derive(Debug, Clone, Serialize, Deserialize, PartialEq)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct FunctionOptions {
     /// Threads that run guests; 0 means one per core.
@@ -191,8 +200,10 @@ pub struct FunctionOptions {
     /// Share of the machine's memory that private guest memory may take, in percent.
     pub memory_percent: u8,
     /// Bytes of compiled modules kept in memory.
+    #[serde(with = "SizeSetting")]
     pub module_cache: usize,
-    /// What functions may connect to whose user has no rules of an admin's. Without it those of users may name
+    /// What functions may connect to whose user has no rules of an admin's, as in `["*:443"]`.
+    /// Without it those of users may name
     /// what `*:*` means, which is neither a node nor the machine itself, and those of admins anything.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network: Option<Vec<String>>,
@@ -200,6 +211,7 @@ pub struct FunctionOptions {
     /// free, so that others always find some.
     pub sockets: usize,
     /// Bytes a second that the functions of one user may send and receive on the node; 0 means any number.
+    #[serde(with = "SizeSetting")]
     pub network_rate: u64,
 }
 
@@ -218,7 +230,7 @@ impl Default for FunctionOptions {
 }
 
 /// Settings of placement.
-#[derive(Debug, Clone, Serialize, Deserialize, PartialEq)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct SchedulerOptions {
     /// Starts under way per guest worker.
@@ -226,7 +238,7 @@ pub struct SchedulerOptions {
     /// Starts of one user that may wait on a node; more are refused with `FAASM_EFULL`.
     pub queue_per_user: usize,
     /// How often load is told to the others.
-    #[serde(with = "millis")]
+    #[serde(with = "TimeSetting")]
     pub report: Duration,
 }
 
@@ -237,25 +249,27 @@ impl Default for SchedulerOptions {
 }
 
 /// Settings of calls and their records.
-#[derive(Debug, Clone, Serialize, Deserialize, PartialEq)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct CallOptions {
-    /// Calls above a call.
+    /// Most calls above a call.
     pub depth: u32,
     /// Children one call may chain.
     pub children: u32,
     /// Calls of one user alive on one node; 0 means seven eighths of the instances it can hold, so
     /// that no user can take them all.
     pub live_per_user: usize,
-    /// How long a record is kept after its call ended.
-    #[serde(with = "millis")]
+    /// How long the record of a call is kept after its end, unless the call was an accepted one.
+    #[serde(with = "TimeSetting")]
     pub record_age: Duration,
     /// Most records kept on a node.
     pub records: usize,
     /// Bytes of inputs and outputs that calls may hold on a node outside of any instance, also those
     /// that clients have not read; one user half of them.
+    #[serde(with = "SizeSetting")]
     pub held_bytes: usize,
     /// Bytes of outputs and logs kept beside the records.
+    #[serde(with = "SizeSetting")]
     pub record_bytes: usize,
 }
 
@@ -274,23 +288,26 @@ impl Default for CallOptions {
 }
 
 /// Settings of the blob store.
-#[derive(Debug, Clone, Serialize, Deserialize, PartialEq)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct FileOptions {
     /// Copies of a blob, or as many as there are nodes.
     pub copies: usize,
     /// Bytes of blobs cached that need not be here.
+    #[serde(with = "SizeSetting")]
     pub cache_bytes: u64,
     /// Bytes of its disk that the blob store leaves free: Raft's log, compiled modules and logs are
     /// on it, too, and a node whose log cannot grow ends. Cached blobs go first, then uploads are
     /// refused.
+    #[serde(with = "SizeSetting")]
     pub reserve_bytes: u64,
     /// Bytes of blobs read a second to look for damage. Higher finds it sooner, and takes more of
     /// the disk; the default reads a terabyte in a day and a half, at half a percent of a core.
+    #[serde(with = "SizeSetting")]
     pub scrub_rate: u64,
     /// Least time from one reading of all blobs to the next; the first begins a minute after the
     /// start at most.
-    #[serde(with = "millis")]
+    #[serde(with = "TimeSetting")]
     pub scrub_period: Duration,
     /// Keeps blobs in a bucket instead of on the nodes; the same for all nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -312,10 +329,10 @@ impl Default for FileOptions {
 
 /// A bucket of an S3 service. Its keys come from the node's environment, if no file is named:
 /// `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and, if there is one, `AWS_SESSION_TOKEN`.
-#[derive(Debug, Clone, Serialize, Deserialize, PartialEq)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct S3Options {
-    /// Its name. It must exist.
+    /// The bucket that keeps blobs instead of the nodes. It must exist, and be the same for all nodes.
     pub bucket: String,
     /// URL of the service; Amazon's for the region when left out.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -346,12 +363,14 @@ impl Default for S3Options {
 }
 
 /// Settings of the HTTP API.
-#[derive(Debug, Clone, Serialize, Deserialize, PartialEq)]
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct GatewayOptions {
     /// Largest request body, in bytes.
+    #[serde(with = "SizeSetting")]
     pub body_bytes: usize,
     /// Bytes of all request bodies held at once; more get 503 with Retry-After.
+    #[serde(with = "SizeSetting")]
     pub bodies_bytes: usize,
     /// Requests under way at once; more get 503 with Retry-After.
     pub requests: usize,
@@ -404,19 +423,5 @@ impl Default for GatewayOptions {
             connections_per_address: 0,
             tls: false,
         }
-    }
-}
-
-mod millis {
-    use std::time::Duration;
-
-    use serde::{Deserialize, Deserializer, Serializer};
-
-    pub fn serialize<S: Serializer>(value: &Duration, s: S) -> Result<S::Ok, S::Error> {
-        s.serialize_u64(u64::try_from(value.as_millis()).unwrap_or(u64::MAX))
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<Duration, D::Error> {
-        u64::deserialize(d).map(Duration::from_millis)
     }
 }

@@ -26,9 +26,10 @@ impl fmt::Display for NodeId {
 impl FromStr for NodeId {
     type Err = IdError;
 
-    /// Reads `n3` or `3`.
+    /// Reads `n3`, `N3` or `3`.
     fn from_str(s: &str) -> Result<Self, IdError> {
-        match s.strip_prefix('n').unwrap_or(s).parse::<u64>() {
+        let s = s.trim();
+        match s.strip_prefix(['n', 'N']).unwrap_or(s).parse::<u64>() {
             Ok(id) if id > 0 => Ok(Self(id)),
             _ => Err(IdError::Node(s.to_owned())),
         }
@@ -234,7 +235,8 @@ impl FromStr for FunctionKey {
     type Err = IdError;
 
     fn from_str(s: &str) -> Result<Self, IdError> {
-        let (user, name) = s.split_once('/').ok_or_else(|| IdError::Function(s.to_owned()))?;
+        let (user, name) =
+            s.trim().split_once('/').ok_or_else(|| IdError::Function(s.to_owned()))?;
         Self::new(user, name)
     }
 }
@@ -263,6 +265,7 @@ pub enum IdError {
 }
 
 fn parse_hex128(s: &str) -> Option<u128> {
+    let s = s.trim();
     let digits = s.len() == 32 && s.bytes().all(|b| b.is_ascii_hexdigit());
     digits.then(|| u128::from_str_radix(s, 16).ok()).flatten()
 }

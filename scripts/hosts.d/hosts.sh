@@ -1,20 +1,18 @@
 #!/usr/bin/env bash
 # A cluster on hosts that ssh reaches. Sourced by scripts/up and scripts/down.
-# shellcheck disable=SC2154 # repo: of lib.sh
+# shellcheck disable=SC2154 # repo: of lib.sh; the lists of hosts: of hosts-file.sh
 set -euo pipefail
 source "$repo/scripts/hosts.d/describe.sh"
+source "$repo/scripts/hosts.d/hosts-file.sh"
 
 # A new cluster is ready within seconds; this is for slow networks and busy machines.
 readonly ready_seconds=60
-# The most nodes that a cluster file may have.
-readonly most_hosts=256
 
 file='' data_dir='' binary='' ours=''
-# By node, from 1; index 0 is not used.
-destinations=('') ports=('') addresses=('') directories=('')
 
 parse_options() {
     while [ $# -gt 0 ]; do
+        case $1 in --*=*) set -- "${1%%=*}" "${1#*=}" "${@:2}" ;; esac
         case $1 in
         --hosts | --data-dir | --binary)
             [ -n "${2:-}" ] || fail "$1 needs a value; see --help"
@@ -32,36 +30,6 @@ parse_options() {
     [ -f "$file" ] || fail "there is no file $file: write one as in cluster/hosts.example"
     local name=${file##*/}
     : "${data_dir:=${XDG_DATA_HOME:-$HOME/.local/share}/faasm-hosts/${name%.*}}"
-}
-
-bad_line() {
-    fail "$file, line $1: $2; see cluster/hosts.example"
-}
-
-read_hosts() {
-    local number=0 destination port address directory more
-    while read -r destination port address directory more || [ -n "$destination" ]; do
-        number=$((number + 1))
-        case $destination in '' | '#'*) continue ;; esac
-        [ -z "$more" ] || bad_line $number "more than four words"
-        case $destination in -* | *[!A-Za-z0-9._@:-]*) bad_line $number "no destination: $destination" ;; esac
-        if [ "${port:--}" = - ]; then port=''; fi
-        case $port in *[!0-9]* | ??????*) bad_line $number "no port: $port" ;; esac
-        if [ "${address:--}" = - ]; then address=$(address_of "${destination##*@}"); fi
-        case $address in
-        '') bad_line $number "${destination##*@} has no address that this machine knows: name it" ;;
-        *[!0-9a-fA-F.:]*) bad_line $number "no address: $address" ;;
-        esac
-        if [ "${directory:--}" = - ]; then directory=''; fi
-        case $directory in '') ;; *[!A-Za-z0-9._/-]* | [!/]*) bad_line $number "no absolute path: $directory" ;; esac
-        destinations+=("$destination") ports+=("$port") addresses+=("$address") directories+=("$directory")
-    done <"$file"
-    [ ${#destinations[@]} -gt 1 ] || fail "$file names no host"
-    [ ${#destinations[@]} -le $((most_hosts + 1)) ] || fail "$file names more than $most_hosts hosts"
-}
-
-address_of() {
-    getent ahosts "$1" | awk '{ print $1; exit }' || true
 }
 
 nodes() {
@@ -105,6 +73,7 @@ hosts_up() {
     fi
     [ -x "$binary" ] || fail "there is no binary $binary"
     describe_cluster hosts "${addresses[@]:1}"
+    say "Sending files to $(nodes | wc -l) hosts"
     find_places
     # All first get their files, so that a host that cannot be reached stops this before a node does.
     ours=$(sha256sum <"$binary")
@@ -114,10 +83,25 @@ hosts_up() {
         jobs+=($!)
     done
     for job in "${jobs[@]}"; do wait "$job" || fail "not every host has its files; above is why"; done
+    say "Starting the nodes"
     for node in $(nodes); do
         remote "$node" start </dev/null || fail "n$node does not start on ${destinations[node]}; above is why"
     done
     wait_until_ready
+}
+
+# Writes the binary to stdout, and says how far it is, at most once a second. Whole lines, since all
+# hosts get it at once.
+binary_with_progress() {
+    local all sent said=$SECONDS
+    all=$((($(wc -c <"$binary") + 1048575) / 1048576))
+    for ((sent = 1; sent <= all; sent++)); do
+        dd if="$binary" bs=1M skip=$((sent - 1)) count=1 status=none || return
+        if [ "$said" != $SECONDS ] || [ $sent = $all ]; then
+            echo "n$1: sending the binary to ${destinations[$1]}: $sent of $all MiB" >&2
+            said=$SECONDS
+        fi
+    done
 }
 
 # Sends what a host lacks or has otherwise.
@@ -132,7 +116,7 @@ install_files() {
     if [ "$(on_host "$node" "test ! -f $place/faasm || sha256sum <$place/faasm" </dev/null)" = "$ours" ]; then
         return
     fi
-    gzip --fast <"$binary" | on_host "$node" "gzip -d >$place/faasm.new &&
+    binary_with_progress "$node" | gzip --fast | on_host "$node" "gzip -d >$place/faasm.new &&
         chmod 0755 $place/faasm.new && mv $place/faasm.new $place/faasm" ||
         fail "n$node: ${destinations[node]} does not take the binary"
 }
@@ -154,11 +138,14 @@ nodes_shown() {
 
 # Until all nodes have a session; shows them, and how clients get in.
 wait_until_ready() {
-    local until=$((SECONDS + ready_seconds)) ready=0 wanted reached='' shown=$data_dir/nodes.json
+    local until=$((SECONDS + ready_seconds)) ready=0 before wanted reached='' shown=$data_dir/nodes.json
     wanted=$(nodes | wc -l)
+    say "Waiting for the election of a leader, and for all nodes to be ready"
     while [ "$ready" != "$wanted" ]; do
         nodes_shown --json >"$shown" 2>"$shown.errors" || true
+        before=$ready
         ready=$(grep -c '"session": "' "$shown" || true)
+        [ "$ready" = "$before" ] || echo "$ready of $wanted nodes are ready" >&2
         if [ $SECONDS -gt $until ]; then
             cat "$shown.errors" >&2
             fail "only $ready of $wanted nodes are ready after $ready_seconds s: the reason is in the" \

@@ -11,7 +11,10 @@ use parking_lot::Mutex;
 
 use super::BlobError;
 use super::blocking::blocking;
-use crate::config::S3Options;
+use crate::config::{S3Options, text};
+
+/// Largest file with keys, in bytes.
+const MAX_FILE: u64 = 1 << 20;
 
 /// The keys of a bucket.
 pub struct Keys {
@@ -91,7 +94,7 @@ impl CredentialProvider for KeyFile {
 
 fn read(path: &Path) -> Result<AwsCredential, String> {
     let failed = |why: &str| format!("{} (files.s3.keys_file): {why}", path.display());
-    let text = std::fs::read_to_string(path).map_err(|error| failed(&error.to_string()))?;
+    let text = text::read(path, MAX_FILE).map_err(|error| failed(&error.to_string()))?;
     parse(&text).map_err(|missing| {
         failed(&format!("{missing} is not in it, before any section or in the section [default]"))
     })
@@ -102,14 +105,17 @@ fn read(path: &Path) -> Result<AwsCredential, String> {
 fn parse(text: &str) -> Result<AwsCredential, &'static str> {
     let (mut ours, mut found) = (true, [None, None, None]);
     let names = ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"];
-    for line in text.lines().map(str::trim) {
+    for line in text.lines().map(text::uncommented) {
         if line.starts_with('[') {
-            ours = line == "[default]";
+            ours = line.trim_matches(['[', ']', ' ']).eq_ignore_ascii_case("default");
         } else if let Some((name, value)) = line.split_once('=').filter(|_| ours) {
-            let name = name.trim().to_ascii_lowercase();
+            let name = name.trim_start_matches("export ").trim().to_ascii_lowercase();
             let at = names.iter().position(|known| *known == name);
             if let Some(place) = at.and_then(|at| found.get_mut(at)) {
-                *place = Some(value.trim().to_owned()).filter(|value| !value.is_empty());
+                // Keys have no spaces: what follows one is a comment.
+                let word =
+                    value.split_whitespace().next().unwrap_or_default().trim_matches(['"', '\'']);
+                *place = Some(word.to_owned()).filter(|word| !word.is_empty());
             }
         }
     }
@@ -133,6 +139,15 @@ mod tests {
             // What is wrong comes first, and it is not a disk.
             assert!(error.to_string().starts_with(missing), "{error}");
         }
+    }
+
+    #[test]
+    fn a_file_from_windows_with_comments_has_the_same_keys() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = "\u{feff}[Default] # ours\r\naws_access_key_id = id ; new\r\nexport AWS_SECRET_ACCESS_KEY='s'";
+        std::fs::write(file.path(), text).unwrap();
+        let keys = read(file.path()).unwrap();
+        assert_eq!((&*keys.key_id, &*keys.secret_key), ("id", "s"));
     }
 
     #[tokio::test]

@@ -7,13 +7,16 @@ use super::client::{self, ClientRequest, ClusterClient};
 use super::cluster::layout::ClusterDirectory;
 use super::cluster::make::write_whole;
 use super::exit::CliError;
+use super::named;
 use super::secret;
+use crate::config::pem;
 use crate::net::{CertificateAuthority, authority_hash};
 
 /// The layout of the local cluster, if that is meant and if its directory has an authority: that of
 /// a node which bootstrapped or joined has the node's own, which the node keeps in step.
 fn layout(globals: &GlobalArgs) -> Result<Option<ClusterDirectory>, CliError> {
-    if client::address(globals).is_some() {
+    let globals = &named::resolve(globals)?;
+    if globals.cluster.is_some() {
         return Ok(None);
     }
     let layout = ClusterDirectory::new(&client::data_dir(globals)?);
@@ -33,7 +36,7 @@ pub fn keep_all(globals: &GlobalArgs, client: &ClusterClient) -> Result<String, 
     keep_certificate(globals, client)?;
     let Some(layout) = layout(globals)? else {
         let text = "clients need the new authority's certificate: `faasm cert ca` prints it";
-        return Ok(match &globals.ca {
+        return Ok(match named::resolve(globals)?.ca {
             None => text.to_owned(),
             Some(file) => format!("{text}, and {} has the one before", file.display()),
         });
@@ -80,7 +83,7 @@ fn keep_key(layout: &ClusterDirectory) -> Result<bool, CliError> {
 
 /// The authority in `theirs`, with its key, if it is that of the certificate in `ours`.
 fn same_authority(ours: &Path, theirs: &Path) -> Option<CertificateAuthority> {
-    let wanted = std::fs::read_to_string(ours.join("ca.pem")).ok()?;
+    let wanted = pem::read(&ours.join("ca.pem")).ok()?;
     let authority = CertificateAuthority::load(theirs).ok()?;
     let is = authority_hash(authority.cert_pem()).ok()? == authority_hash(&wanted).ok()?;
     is.then_some(authority)

@@ -6,19 +6,17 @@ use std::time::{Duration, Instant};
 use clap::Args;
 
 use super::client::{ANSWER, ClientRequest, ClusterClient, MARGIN};
-use super::exit::CliError;
+use super::exit::{CliError, ExitCodes};
+use super::follow::{self, PrintEnd, WAIT_STEP};
 use super::table::{TextTable, micros, or_dash, size};
 use super::{GlobalArgs, jobs, left, out};
-use crate::api::calls::{CallView, CallsView, CancelledView, SubmittedView};
+use crate::api::calls::{CallView, CallsView, SubmittedView};
 use crate::api::query::encode;
 use crate::calls::MAX_DEADLINE;
 use crate::clock::now_us;
 use crate::config::units::parse_duration;
 use crate::errno::Errno;
 use crate::id::{CallId, FunctionKey, IdError};
-
-/// Longest wait asked of a node at once: so a node that dies meanwhile is noticed.
-const WAIT_STEP: Duration = Duration::from_secs(20);
 
 /// A call: its id, or its function for the newest of that.
 #[derive(Debug, Clone)]
@@ -91,8 +89,7 @@ Examples:
   faasm logs 0123456789abcdef0123456789abcdef
   faasm logs 0123456789abcdef0123456789abcdef --follow")]
 pub struct LogsArgs {
-    /// Print it as it is written, until the call ends: of an MPI job line by line, of other calls
-    /// at their end.
+    /// Print it as it is written, until the call ends.
     #[arg(short, long)]
     follow: bool,
     /// The call; or USER/NAME for the newest of that function.
@@ -150,6 +147,7 @@ pub fn status(globals: &GlobalArgs, args: &StatusArgs) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
     let call = args.call.id(&client)?;
     let until = Instant::now() + args.wait.unwrap_or_default();
+    let waiting = follow::waiting(&client, &call);
     let record = loop {
         let left = until.saturating_duration_since(Instant::now());
         let step = left.min(WAIT_STEP);
@@ -160,6 +158,7 @@ pub fn status(globals: &GlobalArgs, args: &StatusArgs) -> Result<(), CliError> {
             break record;
         }
     };
+    drop(waiting);
     match globals.json {
         true => out::json(&record),
         false => out::line(describe(&record)),
@@ -191,7 +190,17 @@ pub fn logs(globals: &GlobalArgs, args: &LogsArgs) -> Result<(), CliError> {
         let path = format!("/v1/calls/{call}/logs?follow");
         let ask = ClientRequest { within: MAX_DEADLINE + MARGIN, ..ClientRequest::get(&path) };
         let opened = client.open(ask)?;
-        return jobs::print(opened.body).map(drop);
+        let mut waiting = Some(follow::waiting(&client, &call));
+        let end = follow::print(opened.body, |piece| {
+            drop(waiting.take());
+            out::are_read(piece)
+        })?;
+        if end == PrintEnd::Broken {
+            let message =
+                format!("the log broke off before the call ended: see `faasm status {call}`");
+            return Err(CliError::new(ExitCodes::Unreachable, message));
+        }
+        return Ok(());
     }
     out::bytes(&client.ask(ClientRequest::get(&format!("/v1/calls/{call}/logs")))?.body)
 }
@@ -201,11 +210,18 @@ pub fn cancel(globals: &GlobalArgs, args: &CancelArgs) -> Result<(), CliError> {
     let path = format!("/v1/calls/{}", args.call);
     let ask =
         ClientRequest { method: "DELETE", path: &path, body: &[], within: ANSWER, headers: &[] };
-    let cancelled: CancelledView = ClusterClient::find(globals)?.json(ask)?;
-    match globals.json {
-        true => out::json(&cancelled),
-        false => out::line(format!("cancelled {}", cancelled.cancelled)),
+    let cancelled: serde_json::Value = ClusterClient::find(globals)?.json(ask)?;
+    if globals.json {
+        return out::json(&cancelled);
     }
+    let Ok(ended) = serde_json::from_value::<CallView>(cancelled["ended"].clone()) else {
+        return out::line(format!("cancelled {}", args.call));
+    };
+    let how = match ended.error {
+        Some(error) => error.code,
+        None => format!("result {}", or_dash(ended.result)),
+    };
+    out::line(format!("call {} has ended already, with {how}", args.call))
 }
 
 /// Runs a call again that failed.

@@ -12,9 +12,11 @@ use super::authority;
 use super::client::{self, ClientRequest, ClusterClient};
 use super::cluster::interrupt::InterruptSignal;
 use super::exit::CliError;
+use super::progress::Progress;
 use super::table::{TextTable, or_dash, yes_no};
 use super::{GlobalArgs, out, secret};
 use crate::api::certs::{CertView, CertsView, RotatedView};
+use crate::config::units::{UnitError, parse_duration};
 use crate::id::{ClusterId, NodeId};
 use crate::net::{CertificateAuthority, IdentityError};
 use crate::wire::members::TokenHash;
@@ -63,7 +65,7 @@ Example:
         #[arg(long, value_name = "N")]
         node: NodeId,
         /// Its addresses.
-        #[arg(long, value_name = "IP", value_delimiter = ',', required = true)]
+        #[arg(long, value_name = "IP", value_delimiter = ',', required = true, value_parser = ip)]
         ip: Vec<IpAddr>,
         /// Where the node's certificate and key go, with the authority's certificate.
         #[arg(long, value_name = "DIR")]
@@ -86,9 +88,9 @@ replaced too; other clients need it from `faasm cert ca`.")]
         /// End a change of the authority without the nodes that are down.
         #[arg(long)]
         finish: bool,
-        /// How many seconds to wait until all nodes that are up have followed.
-        #[arg(long, value_name = "S", default_value_t = 60)]
-        timeout: u64,
+        /// How long to wait until all nodes that are up have followed; a plain number is seconds.
+        #[arg(long, value_name = "TIME", default_value = "1m", value_parser = seconds_or_duration)]
+        timeout: Duration,
     },
     /// List the certificates of a running cluster.
     #[command(after_help = "\
@@ -115,6 +117,16 @@ struct IssueView {
     dir: PathBuf,
 }
 
+fn seconds_or_duration(text: &str) -> Result<Duration, UnitError> {
+    text.parse::<u32>()
+        .map(|seconds| Duration::from_secs(seconds.into()))
+        .or_else(|_| parse_duration(text))
+}
+
+fn ip(text: &str) -> Result<IpAddr, std::net::AddrParseError> {
+    text.trim().trim_matches(['[', ']']).parse()
+}
+
 /// Runs `faasm cert`.
 pub fn run(globals: &GlobalArgs, args: &CertArgs) -> Result<(), CliError> {
     match &args.command {
@@ -131,7 +143,7 @@ pub fn run(globals: &GlobalArgs, args: &CertArgs) -> Result<(), CliError> {
                 (_, true) => "?finish",
                 _ => "",
             };
-            rotate(globals, flag, Duration::from_secs(*timeout))
+            rotate(globals, flag, *timeout)
         }
         CertCommand::Ls => {
             let view: CertsView =
@@ -183,6 +195,7 @@ fn rotate(globals: &GlobalArgs, flag: &str, timeout: Duration) -> Result<(), Cli
     authority::keep_certificate(globals, &client)?;
     let until = Instant::now() + timeout;
     let interrupt = InterruptSignal::watch()?;
+    let progress = Progress::step("replacing certificates");
     loop {
         let view: CertsView = client.json(ClientRequest::get("/v1/certs"))?;
         let behind = behind(&view, rotated.generation);
@@ -190,10 +203,12 @@ fn rotate(globals: &GlobalArgs, flag: &str, timeout: Duration) -> Result<(), Cli
             let kept = authority::keep_all(globals, &client)?;
             let mut text = done_text(&view, rotated.generation);
             if flag == AUTHORITY {
-                text += &format!("\nopen join tokens are void now\n{kept}");
+                text +=
+                    &format!("\nopen join tokens are void now\n{}", super::hint::pasteable(&kept));
             }
             return if globals.json { out::json(&view) } else { out::line(text) };
         }
+        progress.say(format!("waiting for new certificates on {}", behind.join(", ")));
         if Instant::now() >= until || interrupt.wait(LOOK) {
             return Err(CliError::local(format!(
                 "not all nodes have new certificates yet: {} still to follow; they go on, and \

@@ -1,22 +1,26 @@
 //! The HTTP client: asks the nodes of a cluster in turn, until one answers.
 
-use std::io;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
-use ureq::Agent;
 use ureq::tls::TlsConfig;
+use ureq::{Agent, SendBody};
 
-use super::GlobalArgs;
+use super::address::check_url;
 use super::cluster::layout::{self, ClusterDirectory};
+use super::cluster::lone::LoneNode;
 use super::credentials::ClientCredentials;
 use super::exit::{CliError, ExitCodes};
+use super::hint::quote;
+use super::progress::{self, Progress};
 use super::tls::{self, TlsTrust};
+use super::{GlobalArgs, named, token};
 use crate::api::MAX_URI;
-use crate::api::calls::{ErrorBody, ErrorView};
+use crate::api::calls::{CALL_HEADER, ErrorBody, ErrorView, ReadyView};
 use crate::config::ClusterConfig;
 use crate::id::ClusterId;
 
@@ -30,6 +34,9 @@ pub const ANSWER: Duration = Duration::from_secs(30);
 pub const MARGIN: Duration = Duration::from_secs(10);
 /// Largest body taken: an output of the largest limit, and some.
 const MAX_BODY: u64 = (1 << 30) + (1 << 20);
+/// From this size on, a body shows how far it is, and is sent only when the node has agreed to its
+/// length (`Expect: 100-continue`).
+pub(super) const LARGE_BODY: u64 = 1 << 20;
 /// What nodes answer to anybody: they are asked without a token, also to learn whose they are.
 const OPEN: [&str; 3] = ["/healthz", "/readyz", "/v1/certs/ca"];
 
@@ -91,16 +98,23 @@ pub struct OpenedReply {
 }
 
 impl OpenedReply {
-    /// A header's text; empty when it is not there.
-    pub fn header(&self, name: &str) -> &str {
-        self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+    /// The id of the call that it is of.
+    pub fn call(&self) -> Result<String, CliError> {
+        let call = self.headers.get(CALL_HEADER).and_then(|value| value.to_str().ok());
+        call.map(str::to_owned).ok_or_else(|| {
+            let message = format!("the answer has no header {CALL_HEADER}: is this a faasm node?");
+            CliError::new(ExitCodes::Unreachable, message)
+        })
     }
 }
 
+/// A success, or the status and body of a refusal, or no answer.
+type NodeAnswer<T> = Result<Result<T, (u16, Vec<u8>)>, ureq::Error>;
+
 /// How one node answered.
-enum NodeAttempt {
+enum NodeAttempt<T> {
     /// With a success.
-    Done(ClientReply),
+    Done(T),
     /// With an error that another node may not have.
     Elsewhere(CliError),
     /// With a certificate that the authority does not vouch for; the error says what to do.
@@ -108,6 +122,7 @@ enum NodeAttempt {
 }
 
 /// The nodes of one cluster.
+#[derive(Clone)]
 pub struct ClusterClient {
     pub(super) agent: Agent,
     pub(super) bases: Vec<String>,
@@ -117,27 +132,20 @@ pub struct ClusterClient {
     /// Which cluster it is, where that is known.
     pub(super) cluster: Option<ClusterId>,
     /// Those that were found to be of that cluster.
-    pub(super) own: Mutex<Vec<String>>,
+    pub(super) own: Arc<Mutex<Vec<String>>>,
     /// The first of them that answers.
     first: OnceLock<usize>,
 }
 
-/// The address of a cluster that the command line or the environment names; none: the local one.
-pub fn address(globals: &GlobalArgs) -> Option<String> {
-    let given = globals.cluster.clone();
-    match globals.data_dir {
-        // What is typed goes before what is in the environment.
-        Some(_) => given,
-        None => given.or_else(|| std::env::var("FAASM_CLUSTER").ok().filter(|v| !v.is_empty())),
-    }
-}
-
 impl ClusterClient {
-    /// Finds the cluster that the command line, the environment or the default names.
+    /// Finds the cluster that the command line, the environment, `faasm use` or the default names.
     pub fn find(globals: &GlobalArgs) -> Result<Self, CliError> {
-        match address(globals) {
-            Some(url) => Self::of_url(&url, ClientCredentials::given(globals)),
-            None => Self::of_data_dir(&data_dir(globals)?, ClientCredentials::given(globals)),
+        let globals = named::resolve(globals)?;
+        let token = globals.token.as_deref().map(token::resolve).transpose()?;
+        let credentials = ClientCredentials { token, ca: globals.ca.clone() };
+        match &globals.cluster {
+            Some(url) => Self::of_url(url, credentials),
+            None => Self::of_data_dir(&data_dir(&globals)?, credentials),
         }
     }
 
@@ -171,7 +179,7 @@ impl ClusterClient {
     }
 
     fn with(agent: Agent, bases: Vec<String>, hint: String) -> Self {
-        let (own, first) = (Mutex::default(), OnceLock::new());
+        let (own, first) = (Arc::default(), OnceLock::new());
         Self { agent, bases, hint, token: None, ca: None, cluster: None, own, first }
     }
 
@@ -188,18 +196,24 @@ impl ClusterClient {
                 "there is no cluster in {}: start one with `faasm cluster up --data-dir {}`, or \
                  name another with --cluster URL",
                 dir.display(),
-                dir.display()
+                quote(dir)
             );
+            let message = LoneNode::find(&layout)?.map_or(message, |node| {
+                format!("{}; other commands reach it with --cluster URL", node.describe())
+            });
             return Err(CliError::new(ExitCodes::Unreachable, message));
         }
         let config =
             ClusterConfig::load(&file).map_err(|error| CliError::local(error.to_string()))?;
         let bases = config.nodes.iter().map(|node| layout.base(node)).collect();
         let hint = match config.nodes.iter().all(|node| node.http.ip().is_loopback()) {
+            _ if crate::node::has_started(dir) => {
+                format!("see `faasm cluster status --data-dir {}`", quote(dir))
+            }
             true => format!(
                 "see `faasm cluster status --data-dir {0}`; `faasm cluster up --data-dir {0}` \
                  starts the nodes that are down",
-                dir.display()
+                quote(dir)
             ),
             false => "do the nodes run, and does this machine reach their addresses?".to_owned(),
         };
@@ -235,7 +249,7 @@ impl ClusterClient {
     ) -> Result<T, CliError> {
         let scheme = self.bases.first().and_then(|base| base.split_once("://"));
         let base = format!("{}://{http}", scheme.map_or("http", |(scheme, _)| scheme));
-        match self.try_node(&base, ask)? {
+        match self.try_node(&base, ask, |base| self.whole(base, ask))? {
             NodeAttempt::Done(reply) => reply.json(),
             NodeAttempt::Elsewhere(error) | NodeAttempt::Untrusted(error) => Err(error),
         }
@@ -244,11 +258,35 @@ impl ClusterClient {
     /// Asks the nodes in turn. A node that cannot be reached or has no room passes the question
     /// on; a request that must not be made twice is passed on only if it surely was not made.
     pub fn ask(&self, ask: ClientRequest<'_>) -> Result<ClientReply, CliError> {
+        self.ask_with(ask, |base| self.whole(base, ask))
+    }
+
+    /// The same, but leaves the body to be read as it comes: for at most `ask.within`.
+    pub fn open(&self, ask: ClientRequest<'_>) -> Result<OpenedReply, CliError> {
+        self.ask_with(ask, |base| {
+            let (head, mut body) = self.run(base, ask, Some(ask.within))?;
+            Ok(match head.status.is_success() {
+                true => Ok(OpenedReply { headers: head.headers, body: body.into_reader() }),
+                false => Err((head.status.as_u16(), body.read_to_vec()?)),
+            })
+        })
+    }
+
+    fn whole(&self, base: &str, ask: ClientRequest<'_>) -> NodeAnswer<ClientReply> {
+        let (status, reply) = self.send(base, ask)?;
+        Ok(if (200..300).contains(&status) { Ok(reply) } else { Err((status, reply.body)) })
+    }
+
+    fn ask_with<T>(
+        &self,
+        ask: ClientRequest<'_>,
+        send: impl Fn(&str) -> NodeAnswer<T>,
+    ) -> Result<T, CliError> {
         check_length(&ask)?;
         let (mut last, mut answered) = (None, None);
         for base in self.in_turn() {
             // The first answer of a node says more than a later one that is unreachable.
-            match self.try_node(base, ask)? {
+            match self.try_node(base, ask, &send)? {
                 NodeAttempt::Done(reply) => return Ok(reply),
                 NodeAttempt::Elsewhere(error) if error.exit == ExitCodes::Refused => {
                     answered.get_or_insert(error);
@@ -266,47 +304,6 @@ impl ClusterClient {
         })
     }
 
-    /// Asks the nodes in turn until one answers, and leaves the body to be read as it comes: for at
-    /// most `ask.within`.
-    pub fn open(&self, ask: ClientRequest<'_>) -> Result<OpenedReply, CliError> {
-        check_length(&ask)?;
-        let mut last = None;
-        for base in self.in_turn() {
-            if let Err(error) = self.check_whose(base, ANSWER) {
-                last.get_or_insert(error);
-                continue;
-            }
-            let error = match self.run(base, ask, Some(ask.within)) {
-                Ok((head, mut body)) => {
-                    if head.status.is_success() {
-                        return Ok(OpenedReply { headers: head.headers, body: body.into_reader() });
-                    }
-                    let text = body.read_to_vec().unwrap_or_default();
-                    let error = error_of(head.status.as_u16(), &text);
-                    let passed_on = head.status.as_u16() == 503 && error.call.is_none();
-                    match passed_on {
-                        true => CliError::answered(&error),
-                        false => return Err(CliError::answered(&error)),
-                    }
-                }
-                Err(error) if not_sent(&error) => CliError::new(
-                    ExitCodes::Unreachable,
-                    format!("{base} does not answer: {error}"),
-                ),
-                Err(error) => {
-                    let message = self.untrusted(base, &error).unwrap_or_else(|| {
-                        let why = format!("{base} does not answer: {error}; the call may run");
-                        CliError::new(ExitCodes::Unreachable, why)
-                    });
-                    return Err(message);
-                }
-            };
-            last.get_or_insert(error);
-        }
-        Err(last
-            .unwrap_or_else(|| CliError::new(ExitCodes::Unreachable, "the cluster has no nodes")))
-    }
-
     /// What to say when a node is not known by the authority's certificate that there is.
     fn untrusted(&self, base: &str, error: &ureq::Error) -> Option<CliError> {
         let ca = self.ca.as_ref().filter(|_| is_untrusted(error))?.display();
@@ -318,14 +315,19 @@ impl ClusterClient {
         Some(CliError::new(ExitCodes::Unreachable, message))
     }
 
-    fn try_node(&self, base: &str, ask: ClientRequest<'_>) -> Result<NodeAttempt, CliError> {
+    fn try_node<T>(
+        &self,
+        base: &str,
+        ask: ClientRequest<'_>,
+        send: impl Fn(&str) -> NodeAnswer<T>,
+    ) -> Result<NodeAttempt<T>, CliError> {
         if let Err(error) = self.check_whose(base, ANSWER) {
             return Ok(NodeAttempt::Elsewhere(error));
         }
-        match self.send(base, ask) {
-            Ok((status, reply)) if (200..300).contains(&status) => Ok(NodeAttempt::Done(reply)),
-            Ok((status, reply)) => {
-                let error = error_of(status, &reply.body);
+        match send(base) {
+            Ok(Ok(reply)) => Ok(NodeAttempt::Done(reply)),
+            Ok(Err((status, body))) => {
+                let error = error_of(status, &body);
                 let answered = CliError::answered(&error);
                 match status == 503 && error.call.is_none() {
                     true => Ok(NodeAttempt::Elsewhere(answered)),
@@ -354,7 +356,13 @@ impl ClusterClient {
         ask: ClientRequest<'_>,
     ) -> Result<(u16, ClientReply), ureq::Error> {
         let (head, mut body) = self.run(base, ask, None)?;
-        let body = body.with_config().limit(MAX_BODY).read_to_vec()?;
+        let length = body.content_length().unwrap_or(0);
+        let mut reader = body.with_config().limit(MAX_BODY).reader();
+        let mut body = Vec::new();
+        match length < LARGE_BODY {
+            true => reader.read_to_end(&mut body)?,
+            false => Progress::bytes("receiving", length).reader(reader).read_to_end(&mut body)?,
+        };
         Ok((head.status.as_u16(), ClientReply { headers: head.headers, body }))
     }
 
@@ -375,11 +383,42 @@ impl ClusterClient {
             request.header(*name, value.as_bytes())
         };
         let request = ask.headers.iter().fold(request, add);
-        let request = request.body(ask.body).map_err(ureq::Error::Http)?;
+        let length = ask.body.len() as u64;
+        if length < LARGE_BODY {
+            let _waiting = self.waiting(base);
+            return self.exchange(request.body(ask.body)?, ask.within, reading);
+        }
+        let request = request.header("expect", "100-continue");
+        let mut body = Progress::bytes("sending", length).reader(ask.body);
+        let request =
+            request.header("content-length", length).body(SendBody::from_reader(&mut body))?;
+        self.exchange(request, ask.within, reading)
+    }
+
+    /// Shows that a node is waited for, and why if it says so, unless the command shows more already.
+    pub(super) fn waiting(&self, base: &str) -> Option<Progress> {
+        let text = format!("waiting for {base}");
+        let client = self.clone();
+        let base = base.to_owned();
+        let look = move || {
+            let ask = ClientRequest { within: CONNECT, ..ClientRequest::get("/readyz") };
+            let view: ReadyView = client.send(&base, ask).ok()?.1.json().ok()?;
+            let what = if view.leader.is_some() { &base } else { "the election of a leader" };
+            Some(format!("waiting for {what}"))
+        };
+        progress::is_idle().then(|| Progress::watched(text, look))
+    }
+
+    fn exchange(
+        &self,
+        request: http::Request<impl ureq::AsSendBody>,
+        within: Duration,
+        reading: Option<Duration>,
+    ) -> Result<(http::response::Parts, ureq::Body), ureq::Error> {
         let request = self
             .agent
             .configure_request(request)
-            .timeout_recv_response(Some(ask.within))
+            .timeout_recv_response(Some(within))
             .timeout_recv_body(Some(reading.unwrap_or(TRANSFER)))
             .allow_non_standard_methods(true)
             .build();
@@ -424,30 +463,6 @@ fn agent_with(tls: TlsConfig) -> Agent {
         .user_agent(concat!("faasm/", env!("CARGO_PKG_VERSION")))
         .build()
         .new_agent()
-}
-
-/// The URL of a node that is named by its URL or by HOST:PORT; the latter is plain HTTP on
-/// loopback and TLS elsewhere, as nodes serve it.
-pub fn base_url(address: &str) -> Result<String, CliError> {
-    if address.contains("://") {
-        return check_url(address);
-    }
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    let ip: Option<std::net::IpAddr> = host.trim_matches(['[', ']']).parse().ok();
-    let local = host == "localhost" || ip.is_some_and(|ip| ip.is_loopback());
-    check_url(&format!("{}://{address}", if local { "http" } else { "https" }))
-}
-
-fn check_url(url: &str) -> Result<String, CliError> {
-    let rest = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
-    let rest = rest.unwrap_or_default();
-    if rest.is_empty() || rest.starts_with('/') || rest.contains(char::is_whitespace) {
-        let message = format!(
-            "`{url}` is no cluster: write http://HOST:PORT of one of its nodes, or https://"
-        );
-        return Err(CliError::new(ExitCodes::Usage, message));
-    }
-    Ok(url.trim_end_matches('/').to_owned())
 }
 
 /// Whether the node's certificate was refused, before anything was sent.

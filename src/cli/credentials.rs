@@ -10,16 +10,13 @@ use std::path::{Path, PathBuf};
 
 use ureq::tls::TlsConfig;
 
-use super::GlobalArgs;
 use super::cluster::layout::ClusterDirectory;
 use super::exit::{CliError, ExitCodes};
 use super::tls::{self, TlsTrust};
-use crate::config::certs_dir;
+use super::{GlobalArgs, address, token};
+use crate::config::{certs_dir, pem};
 use crate::id::ClusterId;
 use crate::net::cluster_named;
-
-/// Longest file with a token or an authority, in bytes.
-const MAX_FILE: u64 = 64 << 10;
 
 /// A token and an authority, where there are some.
 #[derive(Clone, Default)]
@@ -33,7 +30,7 @@ pub struct ClientCredentials {
 impl ClientCredentials {
     /// What was typed, else what the environment has.
     pub fn given(globals: &GlobalArgs) -> Self {
-        Self::from(globals, |name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+        Self::from(globals, address::variable)
     }
 
     /// What the environment has is of the cluster that it names, if it names one, and not of the one
@@ -53,7 +50,7 @@ impl ClientCredentials {
     /// for this cluster alone: it is never shown to one that was named by its address.
     pub fn or_local(mut self, layout: &ClusterDirectory) -> Result<Self, CliError> {
         if self.token.is_none() && layout.admin_token().exists() {
-            self.token = Some(read(&layout.admin_token())?.trim().to_owned());
+            self.token = Some(token::read(&layout.admin_token())?);
         }
         // The second is of a node that bootstrapped or joined by itself.
         let known = [layout.ca().join("ca.pem"), certs_dir(layout.root()).join("ca.pem")];
@@ -91,11 +88,7 @@ impl ClientCredentials {
 }
 
 fn read(path: &Path) -> Result<String, CliError> {
-    let failed = |error| CliError::file(path, &error);
-    if std::fs::metadata(path).map_err(failed)?.len() > MAX_FILE {
-        return Err(CliError::local(format!("{}: too large for what it is", path.display())));
-    }
-    std::fs::read_to_string(path).map_err(failed)
+    pem::read(path).map_err(|error| CliError::file(path, &error))
 }
 
 /// The host in `HOST:PORT/…`, without the brackets of IPv6.

@@ -1,4 +1,5 @@
-//! What people are used to from other MPIs: long options with a single dash, as `-np 4` and `-hostfile F`.
+//! What people are used to from other MPIs: long options with a single dash, as `-np 4` and `-hostfile F`;
+//! and from writing: a space behind a comma.
 
 use std::ffi::OsString;
 
@@ -16,33 +17,43 @@ const HABITS: &[(&str, &str)] = &[
     ("-oversubscribe", "--oversubscribe"),
 ];
 
-/// A command line with such options under their own names. What stands behind the program is its own.
+/// A command line with such options under their own names, and with each list as one word. What stands
+/// behind the program of `mpirun` is its own.
 pub fn translated(root: &mut Command, mut words: Vec<OsString>) -> Vec<OsString> {
     root.build();
-    let root = &*root;
-    let (mut command, mut at) = (root, 1);
-    while let Some(word) = words.get(at).and_then(|word| word.to_str()).map(str::to_owned) {
-        if !word.starts_with('-') || word == "--" {
-            match root.find_subcommand(&word) {
-                Some(mpirun) if word == "mpirun" && std::ptr::eq(command, root) => command = mpirun,
-                _ => break,
+    let mut command = &*root;
+    let mut at = 1;
+    while let Some(mut word) = words.get(at).map(|word| word.to_string_lossy().into_owned()) {
+        let is_mpirun = command.get_name() == "mpirun";
+        if let Some(below) = command.find_subcommand(&word) {
+            command = below;
+        } else if word == "--" || is_mpirun && !word.starts_with('-') {
+            break;
+        } else if word.starts_with('-') {
+            if let Some((_, own)) = HABITS.iter().find(|(habit, _)| is_mpirun && *habit == word) {
+                word = (*own).to_owned();
+                words[at] = own.into();
             }
-            at += 1;
-            continue;
+            let option = find_option(command, word.split('=').next().unwrap_or_default());
+            let is_list = option.is_some_and(|option| option.get_value_delimiter().is_some());
+            at += usize::from(takes_next(command, &word));
+            while is_list && at + 1 < words.len() && words[at].as_encoded_bytes().ends_with(b",") {
+                let next = words.remove(at + 1);
+                words[at].push(next);
+            }
         }
-        let own = HABITS.iter().find(|(habit, _)| *habit == word).map(|(_, own)| *own);
-        let own = own.filter(|_| !std::ptr::eq(command, root)).unwrap_or(&word);
-        let step = if takes_next(command, own) { 2 } else { 1 };
-        if let Some(word) = words.get_mut(at) {
-            *word = own.into();
-        }
-        at += step;
+        at += 1;
     }
     words
 }
 
 /// Whether the word behind an option is its value.
 fn takes_next(command: &Command, option: &str) -> bool {
+    find_option(command, option)
+        .is_some_and(|arg| matches!(arg.get_action(), ArgAction::Set | ArgAction::Append))
+}
+
+fn find_option<'a>(command: &'a Command, option: &str) -> Option<&'a clap::Arg> {
     let is_it = |arg: &&clap::Arg| match option.strip_prefix("--") {
         Some(long) => {
             arg.get_long() == Some(long)
@@ -56,8 +67,7 @@ fn takes_next(command: &Command, option: &str) -> bool {
             })
         }
     };
-    let arg = command.get_arguments().find(is_it);
-    arg.is_some_and(|arg| matches!(arg.get_action(), ArgAction::Set | ArgAction::Append))
+    command.get_arguments().find(is_it)
 }
 
 #[cfg(test)]
@@ -81,6 +91,14 @@ mod tests {
                 "faasm mpirun -n 2 --tag-output p -host x",
             ),
             ("faasm mpirun -n2 -H n1 -host n2 -- p", "faasm mpirun -n2 -H n1 --hosts n2 -- p"),
+            (
+                "faasm mpirun -host n1, n2 -np 2 p -H a, b",
+                "faasm mpirun --hosts n1,n2 --np 2 p -H a, b",
+            ),
+            (
+                "faasm upload a/b --pin=n1, n2 --env A=1, f",
+                "faasm upload a/b --pin=n1,n2 --env A=1, f",
+            ),
             ("faasm", "faasm"),
         ] {
             assert_eq!(translated(&mut Cli::command(), line(given)), line(due), "{given}");

@@ -7,7 +7,11 @@ use std::str::FromStr;
 use super::exit::{CliError, ExitCodes};
 use super::out;
 use crate::calls::jobs::HostSpec;
+use crate::config::text;
 use crate::id::NodeId;
+
+/// Largest hosts file, in bytes: batch systems write a line for each rank.
+const MAX_FILE: u64 = 4 << 20;
 
 /// A node as it is named: `n2`, or `n2:4` for at most 4 ranks, or `n2:0` for none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,10 +27,10 @@ impl FromStr for NamedHost {
         let wrong = || {
             format!("`{text}` is not a host: write nodes as n2 or, with a number of ranks, n2:4")
         };
-        let (node, slots) = text.split_once(':').map_or((text, None), |(n, s)| (n, Some(s)));
-        let node = node.parse().map_err(|_| wrong())?;
-        let slots = slots.map(str::parse).transpose().map_err(|_| wrong())?;
-        Ok(Self { node, slots })
+        match &entries(text)?[..] {
+            [(name, slots)] => Ok(Self { node: name.parse().map_err(|_| wrong())?, slots: *slots }),
+            _ => Err(wrong()),
+        }
     }
 }
 
@@ -35,8 +39,7 @@ impl FromStr for NamedHost {
 pub fn hosts(named: &[NamedHost], file: Option<&Path>) -> Result<Vec<HostSpec>, CliError> {
     let listed = match file {
         Some(path) => {
-            let text =
-                std::fs::read_to_string(path).map_err(|error| CliError::file(path, &error))?;
+            let text = text::read(path, MAX_FILE).map_err(|error| CliError::file(path, &error))?;
             listed(&text, path)?
         }
         None => Vec::new(),
@@ -78,22 +81,15 @@ fn together(named: &[NamedHost]) -> Vec<HostSpec> {
 fn listed(text: &str, path: &Path) -> Result<Vec<NamedHost>, CliError> {
     let (mut hosts, mut unknown) = (Vec::new(), None);
     for (at, line) in (1..).zip(text.lines()) {
-        let line = line.split('#').next().unwrap_or_default().replace('=', " = ");
-        let mut words = line.split_whitespace();
-        let Some(name) = words.next() else { continue };
-        let Ok(mut host) = name.parse::<NamedHost>() else {
-            unknown = unknown.or(Some((at, name.to_owned())));
-            continue;
-        };
-        let words: Vec<&str> = words.collect();
-        for setting in words.windows(3).filter(|setting| setting.starts_with(&["slots", "="])) {
-            let slots = setting.last().and_then(|slots| slots.parse().ok()).ok_or_else(|| {
-                let message = format!("{}, line {at}: slots is not a number", path.display());
-                CliError::new(ExitCodes::Usage, message)
-            })?;
-            host.slots = Some(slots);
+        let entries = entries(line.split('#').next().unwrap_or_default()).map_err(|why| {
+            CliError::new(ExitCodes::Usage, format!("{}, line {at}: {why}", path.display()))
+        })?;
+        for (name, slots) in entries {
+            match name.parse() {
+                Ok(node) => hosts.push(NamedHost { node, slots }),
+                Err(_) => unknown = unknown.or(Some((at, name))),
+            }
         }
-        hosts.push(host);
     }
     match unknown {
         Some((at, name)) if !hosts.is_empty() => {
@@ -111,6 +107,48 @@ fn listed(text: &str, path: &Path) -> Result<Vec<NamedHost>, CliError> {
             Ok(hosts)
         }
         None => Ok(hosts),
+    }
+}
+
+/// The names on a line, each with its slots: `n1:4`, `n1 4`, `n1 slots=4`, `n1, n2`.
+fn entries(line: &str) -> Result<Vec<(String, Option<u32>)>, String> {
+    let line = line.to_lowercase().replace([',', ';', '"', '\''], " ");
+    let line = line.replace('=', " = ").replace(':', " : ");
+    let words: Vec<&str> = line.split_whitespace().collect();
+    let mut entries: Vec<(String, Option<u32>)> = Vec::new();
+    let mut rest = &words[..];
+    let is_number = |word: &str| word.parse::<i64>().is_ok();
+    let count = |word: &str| word.parse().map_err(|_| format!("`{word}` is not a number of slots"));
+    loop {
+        rest = match (rest, entries.last_mut()) {
+            ([], _) => return Ok(entries),
+            // Files of other clusters have columns of their own.
+            (_, Some((name, _))) if name.parse::<NodeId>().is_err() => return Ok(entries),
+            (
+                [":", "slots", "=", number, rest @ ..]
+                | [":", number, rest @ ..]
+                | ["slots" | "slot" | "cpu" | "count", "=" | ":", number, rest @ ..],
+                Some((_, slots)),
+            ) => {
+                *slots = Some(count(number)?);
+                rest
+            }
+            (["max_slots" | "max-slots", "=", number, rest @ ..], Some((_, slots))) => {
+                slots.get_or_insert(count(number)?);
+                rest
+            }
+            ([_, "=", _, rest @ ..], Some(_)) => rest,
+            ([number, rest @ ..], Some((name, slots @ None)))
+                if is_number(number) && !is_number(name) =>
+            {
+                *slots = Some(count(number)?);
+                rest
+            }
+            ([name, rest @ ..], _) => {
+                entries.push(((*name).to_owned(), None));
+                rest
+            }
+        };
     }
 }
 
@@ -157,6 +195,15 @@ mod tests {
         assert_eq!(read(text, &["n1", "n3:7"]).unwrap(), "n1:2,n3:7");
         assert_eq!(read("node01 slots=4\n", &[]).unwrap(), "", "another cluster's");
         assert!(read("n1\nnode01\n", &[]).unwrap_err().contains("line 2"));
+        for saved in [
+            "\u{feff}N1 SLOTS=4 # big\r\nN2\r\n",
+            "n1 : 4, n2",
+            "n1\t4\rn2",
+            "\"n1\";\"4\"\nn2;",
+            "n1, max-slots=4 port=22\nn2",
+        ] {
+            assert_eq!(read(saved, &[]).unwrap(), "n1:4,n2", "{saved:?}");
+        }
         assert!(read("n1 slots=many\n", &[]).is_err());
     }
 }

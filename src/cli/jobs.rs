@@ -1,57 +1,12 @@
-//! MPI jobs for people: what they write, where their ranks are, who sent how much to whom.
+//! MPI jobs for people: where their ranks are, who sent how much to whom.
 
 use std::collections::BTreeMap;
-use std::io::Read;
-use std::sync::mpsc;
 
-use super::exit::CliError;
-use super::out;
 use super::table::{TextTable, size};
 use crate::api::calls::{CallsView, JobView};
 
 /// Most ranks or nodes whose traffic is shown as a matrix; of more it is a list.
 const MATRIX: usize = 16;
-
-/// Bytes read at once, and how many such pieces wait to be printed: as much as a job may write.
-const PIECE: usize = 64 << 10;
-const WAITING: usize = 1024;
-
-/// How the printing of a body ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PrintEnd {
-    /// All of it was printed.
-    Whole,
-    /// It broke off.
-    Broken,
-    /// Nobody reads it any more, as behind `| head`.
-    Unread,
-}
-
-/// Prints a body as it comes. It is read on while nobody takes what is printed, as when a pager waits: a
-/// node ends the call of a client that stops reading.
-pub fn print(mut body: impl Read + Send + 'static) -> Result<PrintEnd, CliError> {
-    let (reads, prints) = mpsc::sync_channel(WAITING);
-    std::thread::spawn(move || {
-        loop {
-            let mut piece = vec![0; PIECE];
-            let read = body.read(&mut piece);
-            let over = !matches!(read, Ok(1..));
-            piece.truncate(*read.as_ref().unwrap_or(&0));
-            if reads.send(read.map(|_| piece)).is_err() || over {
-                return;
-            }
-        }
-    });
-    for read in prints {
-        match read {
-            Ok(piece) if piece.is_empty() => return Ok(PrintEnd::Whole),
-            Ok(piece) if out::are_read(&piece)? => {}
-            Ok(_) => return Ok(PrintEnd::Unread),
-            Err(_) => return Ok(PrintEnd::Broken),
-        }
-    }
-    Ok(PrintEnd::Broken)
-}
 
 /// A text with another one below it, if that says anything.
 pub fn below(text: String, more: String) -> String {

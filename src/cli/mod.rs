@@ -3,37 +3,47 @@
 //! Each command is a file: its arguments, and a function that runs it. [`client`] speaks HTTP,
 //! [`exit`] says how the process ends, [`table`] what people read.
 
+mod address;
 mod authority;
 mod bundle;
 mod calls;
 mod cert;
 mod client;
 mod cluster;
+mod colour;
 mod credentials;
+mod env_file;
 mod exit;
 mod files;
 mod folder;
+mod follow;
 mod functions;
 mod given;
 mod habits;
+mod hint;
 mod hosts;
+mod input;
 mod invoke;
 mod jobs;
 mod late;
 mod left;
 mod live;
 mod mpirun;
+mod named;
 mod node;
 mod nodes;
 mod out;
 mod program;
+mod progress;
 mod schedule;
 mod secret;
+mod settings;
 mod state;
 mod stdin;
 mod stopped;
 mod table;
 mod tls;
+mod token;
 mod transfer;
 mod user;
 mod whose;
@@ -64,10 +74,11 @@ pub struct GlobalArgs {
     /// `faasm node`, the node's own.
     #[arg(long, global = true, value_name = "D", help_heading = "Cluster")]
     pub data_dir: Option<PathBuf>,
-    /// Any other cluster: the HTTP address of one of its nodes [env: FAASM_CLUSTER].
+    /// Any other cluster: the HTTP address of one of its nodes, or its name for `faasm use`
+    /// [env: FAASM_CLUSTER].
     #[arg(long, global = true, value_name = "URL", help_heading = "Cluster")]
     pub cluster: Option<String>,
-    /// The token that says who you are [env: FAASM_TOKEN; default: the local cluster's].
+    /// The token that says who you are, or a file with it [env: FAASM_TOKEN; default: the local cluster's].
     #[arg(long, global = true, value_name = "TOKEN", help_heading = "Cluster")]
     pub token: Option<String>,
     /// The certificate of the cluster's authority, for https [env: FAASM_CA; default: the local
@@ -83,6 +94,8 @@ pub struct GlobalArgs {
 enum Command {
     /// Start, stop or look at a cluster on this machine.
     Cluster(cluster::ClusterArgs),
+    /// Choose the cluster for later commands; name and list clusters.
+    Use(named::UseArgs),
     /// Register a function, or a new version of it.
     Upload(functions::UploadArgs),
     /// Run a function: its output goes to stdout, its result becomes the exit code.
@@ -123,6 +136,8 @@ enum Command {
     Cert(cert::CertArgs),
     /// Run one node, until SIGTERM or SIGINT.
     Node(node::NodeArgs),
+    /// Print all settings of a node with their defaults, as a file for --options.
+    Settings(settings::SettingsArgs),
 }
 
 /// Parses the command line and runs it. The exit codes are those of [`exit::HELP`].
@@ -137,6 +152,11 @@ pub fn main() -> ExitCode {
             return ExitCode::from(code);
         }
     };
+    colour::init();
+    // The options of these two do not name a cluster that a hint could ask.
+    if !matches!(cli.command, Command::Node(_) | Command::Use(_)) {
+        hint::remember(&cli.globals);
+    }
     let json = cli.globals.json;
     match run(cli) {
         Ok(code) => ExitCode::from(code),
@@ -166,6 +186,8 @@ fn run(cli: Cli) -> Result<u8, CliError> {
         Command::Mpirun(args) => return mpirun::run(globals, &args),
         Command::Node(args) => node::run(globals, &args),
         Command::Cluster(args) => cluster::run(globals, args),
+        Command::Use(args) => named::run(globals, &args),
+        Command::Settings(args) => settings::run(globals, &args),
         Command::Upload(args) => functions::upload(globals, &args),
         Command::Functions(args) => functions::list(globals, &args),
         Command::Delete(args) => functions::delete(globals, &args),

@@ -12,21 +12,19 @@ use super::bundle::GivenPaths;
 use super::client::{ClientRequest, ClusterClient, MARGIN};
 use super::exit::{CliError, ExitCodes};
 use super::folder::Folder;
+use super::follow::{self, PrintEnd};
 use super::hosts::{self, NamedHost};
 use super::invoke::timeout;
-use super::jobs::PrintEnd;
 use super::live::LiveFolder;
+use super::progress::Progress;
 use super::stdin::JobInput;
 use super::stopped::{self, Stopped};
-use super::{GlobalArgs, bundle, jobs, late, left, out, program};
-use crate::api::calls::{CALL_HEADER, CallView, ErrorView};
+use super::{GlobalArgs, bundle, late, left, out, program};
+use crate::api::calls::{CallView, ErrorView};
 use crate::api::query::encode;
 use crate::calls::MAX_DEADLINE;
 use crate::calls::jobs::{HostSpec, RankMapping};
 use crate::id::FunctionKey;
-
-/// Longest wait asked of a node at once.
-const WAIT_STEP: Duration = Duration::from_secs(20);
 
 /// Arguments of `faasm mpirun`.
 #[derive(Debug, Args)]
@@ -150,13 +148,16 @@ impl MpirunArgs {
 pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> Result<u8, CliError> {
     let (program, given) = args.program()?;
     let hosts = hosts::hosts(&args.hosts, args.hostfile.as_deref())?;
+    program::check(program)?;
     let client = Arc::new(ClusterClient::find(globals)?);
-    let function = program::function(&client, program)?;
     let stdin = JobInput::of(args.stdin.as_deref())?;
+    let function = program::function(&client, program)?;
     let mut folder = Folder::here(given, &args.files)?;
     let comes_back = args.in_place || args.save.is_some();
     let paths = GivenPaths { named: &args.files, is_all: args.folder, comes_back };
+    let packing = Progress::step("collecting the files of the job");
     let input = bundle::input(&args.environment, (&paths, &mut folder), stdin.begun)?;
+    drop(packing);
     let path = path(&function, (args, &hosts), (given, stdin.rest.is_some()));
     let within = args.limit() + MARGIN;
     let opened = client.open(ClientRequest {
@@ -167,11 +168,7 @@ pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> Result<u8, CliError> {
         headers: &[],
     })?;
     drop(input.bytes);
-    let call = opened.header(CALL_HEADER).to_owned();
-    if call.is_empty() {
-        let message = format!("the answer has no header {CALL_HEADER}: is this a faasm node?");
-        return Err(CliError::new(ExitCodes::Unreachable, message));
-    }
+    let call = opened.call()?;
     let stopped = Stopped::watch(client.clone(), call.clone())?;
     if let Some(rest) = stdin.rest {
         rest.follow(client.clone(), call.clone());
@@ -180,8 +177,13 @@ pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> Result<u8, CliError> {
     let folder = Arc::new(Mutex::new(folder));
     let live =
         args.in_place.then(|| LiveFolder::follow(client.clone(), call.clone(), folder.clone()));
+    let mut waiting = Some(follow::waiting(&client, &call));
     // What cannot be printed is no reason to lose files.
-    let printed = jobs::print(opened.body);
+    let printed = follow::print(opened.body, |piece| {
+        drop(waiting.take());
+        out::are_read(piece)
+    });
+    drop(waiting);
     match printed {
         Ok(PrintEnd::Broken) => out::note(format_args!(
             "faasm: the node that launched the job is gone; its record says how it ended"
@@ -190,7 +192,7 @@ pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> Result<u8, CliError> {
         Ok(PrintEnd::Unread) => stopped::cancel(&client, &call),
         Ok(PrintEnd::Whole) | Err(_) => {}
     }
-    let record = ended(&client, &call)?;
+    let record = follow::ended(&client, &call)?;
     if globals.json {
         out::json(&record)?;
     }
@@ -248,11 +250,6 @@ fn take(
         return Ok(());
     }
     home.take(output.body, &bring)
-}
-
-fn ended(client: &ClusterClient, call: &str) -> Result<CallView, CliError> {
-    let path = format!("/v1/calls/{call}?wait={}ms", WAIT_STEP.as_millis());
-    client.json(ClientRequest { within: WAIT_STEP + MARGIN, ..ClientRequest::get(&path) })
 }
 
 /// What is asked for: with these arguments, and perhaps a stdin of which more comes.

@@ -17,16 +17,46 @@ const LIMITS: &str = "memory=4294967296&output=1073741824&log=67108864&run_time=
 /// What every module begins with.
 const MAGIC: &[u8] = b"\0asm";
 
+/// Refuses what can only be meant as a file and is not one, before any cluster is asked.
+pub fn check(program: &str) -> Result<(), CliError> {
+    match Path::new(program).is_file() || FunctionKey::from_str(program).is_ok() {
+        true => Ok(()),
+        false => Err(missing(program)),
+    }
+}
+
 /// The function that `program` names. A path that exists is a module, all else is USER/NAME.
 pub fn function(client: &ClusterClient, program: &str) -> Result<FunctionKey, CliError> {
     let path = Path::new(program);
     if path.is_file() {
         return register(client, path);
     }
-    FunctionKey::from_str(program).map_err(|error| {
-        let message = format!("{program} is neither a file nor a function: {error}");
-        CliError::new(ExitCodes::Usage, message)
-    })
+    let key = FunctionKey::from_str(program).map_err(|_| missing(program))?;
+    // `build/solver` has the form of both.
+    if program.ends_with(".wasm") || path.parent().is_some_and(Path::is_dir) {
+        client.ask(ClientRequest::get(&format!("/v1/functions/{key}"))).map_err(|error| {
+            CliError {
+                message: format!("{}, and as a function: {error}", missing(program)),
+                ..error
+            }
+        })?;
+    }
+    Ok(key)
+}
+
+fn missing(program: &str) -> CliError {
+    let module = format!("{program}.wasm");
+    let message = match std::fs::metadata(program) {
+        Ok(about) if about.is_dir() => format!("{program} is a folder, not a module"),
+        Ok(_) => format!("{program} is not a regular file"),
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => format!("{program}: {error}"),
+        Err(_) if Path::new(&module).is_file() => {
+            format!("there is no file {program}, but {module}")
+        }
+        Err(_) if program.contains(['/', '.']) => format!("there is no file {program}"),
+        Err(_) => format!("there is no file {program}; a function is written as USER/NAME"),
+    };
+    CliError::new(ExitCodes::Usage, message)
 }
 
 fn register(client: &ClusterClient, path: &Path) -> Result<FunctionKey, CliError> {

@@ -7,9 +7,9 @@ use clap::{Args, Subcommand};
 
 use super::client::{ANSWER, ClientRequest, ClusterClient};
 use super::exit::{CliError, ExitCodes};
-use super::invoke::{read_input, timeout};
+use super::invoke::timeout;
 use super::table::{TextTable, micros};
-use super::{GlobalArgs, out};
+use super::{GlobalArgs, input, out};
 use crate::api::calls::{DeletedView, ScheduleView, SchedulesView};
 use crate::api::query::encode;
 use crate::clock::now_us;
@@ -102,7 +102,7 @@ pub fn run(globals: &GlobalArgs, args: ScheduleArgs) -> Result<(), CliError> {
 }
 
 fn add(globals: &GlobalArgs, args: &AddArgs) -> Result<(), CliError> {
-    let input = read_input(args.input.as_deref(), args.input_file.as_deref())?;
+    let input = input::named(args.input.as_deref(), args.input_file.as_deref())?;
     let function = &args.function;
     let mut path = format!(
         "/v1/schedules/{}/{}?cron={}&zone={}&function={}",

@@ -1,6 +1,5 @@
 //! The stdin of a job: what is there when it begins goes with it, the rest when it comes.
 
-use std::fs::File;
 use std::io::{self, IsTerminal, Read};
 use std::path::Path;
 use std::sync::Arc;
@@ -9,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::client::{ANSWER, ClientRequest, ClusterClient};
 use super::exit::CliError;
-use super::out;
+use super::{input, out};
 use crate::api::calls::{CallView, StdinView};
 use crate::blobs::MAX_BLOB;
 use crate::wire::calls::INLINE_MAX;
@@ -37,11 +36,7 @@ impl JobInput {
     pub fn of(file: Option<&Path>) -> Result<Self, CliError> {
         let all = |begun| Self { begun, rest: None };
         match file {
-            Some(path) if path.as_os_str() != "-" => {
-                let file = File::open(path).map_err(|error| CliError::file(path, &error))?;
-                read(file).map(all).map_err(|error| CliError::file(path, &error))
-            }
-            Some(_) => read(io::stdin()).map(all).map_err(failed),
+            Some(_) => input::named(None, file).map(all),
             // Who reads a terminal from the background is stopped.
             None if io::stdin().is_terminal() && !in_foreground() => Ok(all(Vec::new())),
             None => Self::coming(pieces(io::stdin())),
@@ -52,7 +47,7 @@ impl JobInput {
         let (mut begun, until) = (Vec::new(), Instant::now() + BEGINNING);
         while (begun.len() as u64) < MAX_BLOB / 2 {
             match pieces.recv_timeout(until.saturating_duration_since(Instant::now())) {
-                Ok(piece) => match piece.map_err(failed)? {
+                Ok(piece) => match piece.map_err(input::stdin_failed)? {
                     piece if piece.is_empty() => return Ok(Self { begun, rest: None }),
                     piece => begun.extend(piece),
                 },
@@ -81,7 +76,7 @@ impl LaterInput {
     fn send(self, client: &ClusterClient, call: &str) -> Result<(), CliError> {
         let mut at = 0;
         for piece in self.0 {
-            let mut left = &piece.map_err(failed)?[..];
+            let mut left = &piece.map_err(input::stdin_failed)?[..];
             let last = left.is_empty();
             loop {
                 let end = if last { "&end" } else { "" };
@@ -112,10 +107,6 @@ fn has_ended(client: &ClusterClient, call: &str) -> bool {
     record.is_ok_and(|record| record.result.is_some() || record.error.is_some())
 }
 
-fn failed(error: io::Error) -> CliError {
-    CliError::local(format!("stdin: {error}"))
-}
-
 /// Reads on a thread of its own, which nobody can wake: it ends with the process.
 fn pieces(mut from: impl Read + Send + 'static) -> Receiver<io::Result<Vec<u8>>> {
     let (says, heard) = mpsc::sync_channel(AHEAD);
@@ -140,15 +131,6 @@ fn in_foreground() -> bool {
     let fields = about.rsplit_once(") ").map_or("", |(_, fields)| fields);
     let fields: Vec<_> = fields.split(' ').collect();
     fields.get(2).is_some_and(|group| fields.get(5) == Some(group))
-}
-
-fn read(from: impl Read) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    from.take(MAX_BLOB + 1).read_to_end(&mut bytes)?;
-    match bytes.len() as u64 > MAX_BLOB {
-        true => Err(io::Error::other(format!("larger than the {MAX_BLOB} bytes allowed"))),
-        false => Ok(bytes),
-    }
 }
 
 #[cfg(test)]

@@ -2,16 +2,24 @@
 
 use std::fmt;
 
+use console::{Style, measure_text_width};
+
+use super::colour;
+
 /// Rows under headings, each column as wide as its widest cell.
 #[derive(Debug, Clone, Default)]
 pub struct TextTable {
     rows: Vec<Vec<String>>,
+    has_headings: bool,
 }
 
 impl TextTable {
     /// A table with these headings.
     pub fn new(headings: &[&str]) -> Self {
-        Self { rows: vec![headings.iter().map(|&heading| heading.to_owned()).collect()] }
+        Self {
+            rows: vec![headings.iter().map(|&heading| heading.to_owned()).collect()],
+            has_headings: true,
+        }
     }
 
     /// A table without headings: names and values.
@@ -21,12 +29,22 @@ impl TextTable {
 
     /// Adds a row of as many cells as there are.
     pub fn cells(&mut self, cells: Vec<String>) {
-        self.rows.push(cells);
+        // A control character of a node's answer must not reach the terminal.
+        self.rows.push(cells.iter().map(|cell| cell.replace(char::is_control, " ")).collect());
     }
 
     /// Adds a row.
     pub fn row<const N: usize>(&mut self, cells: [String; N]) {
-        self.rows.push(cells.into());
+        self.cells(cells.into());
+    }
+
+    fn style(&self, row: usize, column: usize) -> Style {
+        let heading = match (self.has_headings, row, column) {
+            (true, 0, _) | (false, _, 0) => return Style::new().bold(),
+            (true, ..) => self.rows[0].get(column),
+            (false, ..) => self.rows[row].first(),
+        };
+        colour::of_cell(heading.map_or("", String::as_str), &self.rows[row][column])
     }
 }
 
@@ -35,15 +53,15 @@ impl fmt::Display for TextTable {
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
         let width = |column: usize| {
             let cells = self.rows.iter().filter_map(|row| row.get(column));
-            cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
+            cells.map(|cell| measure_text_width(cell)).max().unwrap_or(0)
         };
         let widths: Vec<usize> = (0..columns).map(width).collect();
         for (index, row) in self.rows.iter().enumerate() {
             let mut line = String::new();
-            for (cell, width) in row.iter().zip(&widths) {
-                // A control character of a node's answer must not reach the terminal.
-                let cell = cell.replace(char::is_control, " ");
-                line.push_str(&format!("{cell:<width$}  "));
+            for (column, (cell, width)) in row.iter().zip(&widths).enumerate() {
+                let style = self.style(index, column).force_styling(colour::is_on_stdout());
+                let padding = " ".repeat(width - measure_text_width(cell) + 2);
+                line.push_str(&format!("{}{padding}", style.apply_to(cell)));
             }
             let end = if index + 1 < self.rows.len() { "\n" } else { "" };
             write!(f, "{}{end}", line.trim_end())?;

@@ -1,16 +1,15 @@
 //! Bodies of any length, from and to files: nothing of them is kept in memory.
 
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, IsTerminal, Read, Write};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use ureq::SendBody;
 
-use super::client::{ClusterClient, error_of, not_sent, silent};
+use super::client::{ClusterClient, LARGE_BODY, error_of, not_sent, silent};
 use super::exit::{CliError, ExitCodes};
-use super::files::progress::{CountedReader, TransferProgress};
+use super::progress::Progress;
 
 /// Longest time until an answer begins, behind the request's last byte: the node's own bounds.
 const ANSWER: Duration = Duration::from_secs(90);
@@ -26,8 +25,8 @@ pub enum BodySource {
     Nothing,
     /// A file.
     File(PathBuf),
-    /// The same, which shows how far it is.
-    Shown(PathBuf, Arc<TransferProgress>),
+    /// A file whose bytes count to a larger transfer.
+    Shown(PathBuf, Progress),
     /// Standard input, which is read once.
     Stdin,
 }
@@ -100,7 +99,13 @@ impl ClusterClient {
             BodySource::Nothing => SendBody::none(),
             BodySource::Stdin => {
                 repeatable = false;
-                SendBody::from_owned_reader(io::stdin())
+                // A bar would overwrite what is typed.
+                match io::stdin().is_terminal() {
+                    true => SendBody::from_owned_reader(io::stdin()),
+                    false => SendBody::from_owned_reader(
+                        Progress::bytes("sending", 0).reader(io::stdin()),
+                    ),
+                }
             }
             BodySource::File(path) | BodySource::Shown(path, _) => {
                 let failed = |error| CliError::file(path, &error);
@@ -114,13 +119,14 @@ impl ClusterClient {
                 if repeatable && about.len() > 0 {
                     request = request.header("content-length", about.len());
                 }
-                match source {
-                    BodySource::Shown(_, progress) => {
-                        let progress = progress.clone();
-                        SendBody::from_owned_reader(CountedReader { from: file, progress })
-                    }
-                    _ => SendBody::from_owned_reader(file),
+                if about.len() >= LARGE_BODY {
+                    request = request.header("expect", "100-continue");
                 }
+                let progress = match source {
+                    BodySource::Shown(_, progress) => progress.clone(),
+                    _ => Progress::bytes(format!("sending {}", path.display()), about.len()),
+                };
+                SendBody::from_owned_reader(progress.reader(file))
             }
         };
         let request = request.body(body).map_err(|error| CliError::local(error.to_string()))?;
@@ -132,6 +138,7 @@ impl ClusterClient {
             .timeout_recv_body(Some(TRANSFER))
             .allow_non_standard_methods(true)
             .build();
+        let _waiting = repeatable.then(|| self.waiting(base));
         match self.agent.run(request) {
             Ok(coming) if coming.status().is_success() => Ok(Ok(coming)),
             // The first bytes of a value that has none.
@@ -176,6 +183,7 @@ pub fn save(coming: IncomingReply, to: Option<&Path>) -> Result<(), CliError> {
         let message = format!("the answer broke off: {error}; try again");
         CliError::new(ExitCodes::Unreachable, message)
     };
+    let length = coming.body().content_length().unwrap_or(0);
     let mut body = coming.into_body().into_reader();
     let Some(path) = to.filter(|path| path.as_os_str() != "-") else {
         return match copy(&mut body, &mut io::stdout().lock()) {
@@ -186,6 +194,7 @@ pub fn save(coming: IncomingReply, to: Option<&Path>) -> Result<(), CliError> {
             CopiedBytes::Writing(error) => Err(CliError::local(format!("stdout: {error}"))),
         };
     };
+    let mut body = Progress::bytes(format!("receiving {}", path.display()), length).reader(body);
     // A link stays one.
     let path = &path.canonicalize().unwrap_or_else(|_| path.to_owned());
     let failed = |error| CliError::file(path, &error);

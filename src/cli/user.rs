@@ -12,8 +12,7 @@ use crate::api::calls::DeletedView;
 use crate::api::query::encode;
 use crate::api::users::{NewTokenView, UserView, UsersView, WhoamiView};
 use crate::clock::now_ms;
-use crate::config::units::parse_days;
-use crate::config::units::parse_size;
+use crate::config::units::{parse_duration, parse_size};
 use crate::id::Name;
 use crate::wire::users::{UserQuotas, UserRole};
 
@@ -108,7 +107,7 @@ struct TokenArgs {
     #[arg(long, value_name = "TEXT")]
     label: Option<String>,
     /// After which time it is void, as in 12h or 30d; never, if not given.
-    #[arg(long, value_name = "TIME", value_parser = parse_days)]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     expires: Option<Duration>,
     /// Revoke this token, by its id in `faasm user ls`.
     #[arg(long, value_name = "ID", conflicts_with_all = ["label", "expires", "all"])]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 
-use super::{ClusterConfig, NodeOptions, S3Options};
+use super::{ClusterConfig, NodeOptions, S3Options, text};
 
 /// Largest configuration file read, in bytes: far above any real one.
 const MAX_FILE: u64 = 1 << 20;
@@ -28,9 +28,6 @@ pub enum ConfigError {
         /// Why.
         why: std::io::Error,
     },
-    /// The file is too large to be a configuration.
-    #[error("{}: larger than {MAX_FILE} bytes, which no configuration is", .0.display())]
-    TooBig(PathBuf),
     /// Not TOML, or not these fields.
     #[error("{}: {why}", path.display())]
     Parse {
@@ -68,7 +65,7 @@ impl ConfigProblem {
 impl ClusterConfig {
     /// Reads and checks a cluster file.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        let config: Self = read(path)?;
+        let config: Self = read_toml(path)?;
         let invalid = |problem| ConfigError::Invalid { path: path.to_owned(), problem };
         config.validate().map_err(invalid)?;
         Ok(config)
@@ -134,10 +131,16 @@ impl ClusterConfig {
 impl NodeOptions {
     /// Reads and checks an options file. It names only what it changes.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        let options: Self = read(path)?;
+        Self::load_with_text(path).map(|(options, _)| options)
+    }
+
+    /// The same, with the file's text: a pipe cannot be read again for it.
+    pub fn load_with_text(path: &Path) -> Result<(Self, String), ConfigError> {
+        let text = read_text(path)?;
+        let options: Self = parse(path, &text)?;
         let invalid = |problem| ConfigError::Invalid { path: path.to_owned(), problem };
         options.validate().map_err(invalid)?;
-        Ok(options)
+        Ok((options, text))
     }
 
     /// Checks what the types cannot.
@@ -235,14 +238,16 @@ impl S3Options {
 }
 
 /// Reads a file of bounded size as TOML.
-fn read<T: DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
-    let failed = |why| ConfigError::Read { path: path.to_owned(), why };
-    let size = std::fs::metadata(path).map_err(failed)?.len();
-    if size > MAX_FILE {
-        return Err(ConfigError::TooBig(path.to_owned()));
-    }
-    let text = std::fs::read_to_string(path).map_err(failed)?;
-    toml::from_str(&text).map_err(|error| ConfigError::Parse {
+pub fn read_toml<T: DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
+    parse(path, &read_text(path)?)
+}
+
+fn read_text(path: &Path) -> Result<String, ConfigError> {
+    text::read(path, MAX_FILE).map_err(|why| ConfigError::Read { path: path.to_owned(), why })
+}
+
+fn parse<T: DeserializeOwned>(path: &Path, text: &str) -> Result<T, ConfigError> {
+    toml::from_str(text).map_err(|error| ConfigError::Parse {
         path: path.to_owned(),
         why: error.to_string().trim_end().to_owned(),
     })

@@ -32,9 +32,9 @@ pub fn bad(name: &str, why: impl std::fmt::Display) -> ApiError {
 
 /// Whether a switch is on: `?async`, `?async=true`, `?async=1`.
 pub fn switch(name: &str, value: &str) -> Result<bool, ApiError> {
-    match value {
-        "" | "1" | "true" => Ok(true),
-        "0" | "false" => Ok(false),
+    match value.trim().to_ascii_lowercase().as_str() {
+        "" | "1" | "true" | "yes" | "on" => Ok(true),
+        "0" | "false" | "no" | "off" => Ok(false),
         _ => Err(bad(name, "use true or false")),
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::error::ApiError;
-use crate::config::units::{parse_days, parse_size};
+use crate::config::units::{parse_duration, parse_size};
 use crate::consensus::membership::users::MAX_LABEL;
 use crate::gateway::query;
 use crate::instance::network::rules::NetworkRule;
@@ -68,12 +68,12 @@ pub fn changed(query: Option<&str>) -> Result<UserChange, ApiError> {
 
 /// Reads rules: `a.org:443,*:80`, `none` or `default`.
 fn network(value: &str) -> Result<Option<Vec<String>>, ApiError> {
-    match value {
+    match value.trim().to_ascii_lowercase().as_str() {
         "default" => return Ok(None),
         "none" => return Ok(Some(Vec::new())),
         _ => {}
     }
-    let rules: Vec<String> = value.split(',').map(str::to_owned).collect();
+    let rules: Vec<String> = value.split(',').map(|rule| rule.trim().to_owned()).collect();
     if rules.len() > MAX_RULES {
         return Err(query::bad("net", format!("at most {MAX_RULES} rules are allowed")));
     }
@@ -98,7 +98,7 @@ pub fn token(query: Option<&str>) -> Result<TokenQuery, ApiError> {
                 return Err(query::bad("label", why));
             }
             "expires" => {
-                let after = parse_days(&value).map_err(|why| query::bad("expires", why))?;
+                let after = parse_duration(&value).map_err(|why| query::bad("expires", why))?;
                 if after.is_zero() {
                     return Err(query::bad("expires", "a time above 0 is allowed"));
                 }

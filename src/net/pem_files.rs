@@ -5,6 +5,7 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use crate::config::{pem, text};
 use crate::net::identity_error::IdentityError;
 
 /// The authority's certificate.
@@ -18,20 +19,15 @@ pub(super) const NODE_KEY: &str = "node-key.pem";
 
 /// Holds the new texts of a node's three files while those are written.
 const JOURNAL: &str = "node-next.pem";
+/// Its largest size, in bytes; certificates and keys are far smaller.
+const MAX_JOURNAL: u64 = 64 << 10;
 /// Separates the texts in it; no PEM contains this.
 const BETWEEN: &str = "\n=== next file ===\n";
 
-/// Largest file read, in bytes; certificates and keys are far smaller.
-const MAX_FILE: u64 = 64 << 10;
-
-/// Reads a whole file.
+/// Reads a certificate or a key.
 pub(super) fn read(path: &Path) -> Result<String, IdentityError> {
-    let failed = |source| IdentityError::File { path: path.display().to_string(), source };
-    let size = fs::metadata(path).map_err(failed)?.len();
-    if size > MAX_FILE {
-        return Err(failed(std::io::Error::other(format!("{size} bytes are too many"))));
-    }
-    fs::read_to_string(path).map_err(failed)
+    pem::read(path)
+        .map_err(|source| IdentityError::File { path: path.display().to_string(), source })
 }
 
 /// Records the new texts of the node's key, its certificate and the authority's.
@@ -45,8 +41,8 @@ pub(super) fn finish(dir: &Path) -> Result<(), IdentityError> {
     if !journal.exists() {
         return Ok(());
     }
-    let text = read(&journal)?;
     let failed = |source| IdentityError::File { path: journal.display().to_string(), source };
+    let text = text::read(&journal, MAX_JOURNAL).map_err(failed)?;
     let parts: Vec<&str> = text.split(BETWEEN).collect();
     let [key, cert, ca] = parts.as_slice() else {
         return Err(failed(std::io::Error::other("it should have three parts: remove it")));

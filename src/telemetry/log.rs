@@ -49,7 +49,7 @@ pub fn init_log(node: NodeId, format: LogFormat) -> Result<(), String> {
     // The error says that somebody else's subscriber is in place: that one is kept.
     let _kept = match format {
         LogFormat::Human => base
-            .with_ansi(std::io::stderr().is_terminal())
+            .with_ansi(wants_colour(std::io::stderr().is_terminal()))
             .event_format(HumanLine { node, inner: Format::default() })
             .try_init(),
         LogFormat::Json => base
@@ -115,6 +115,14 @@ where
         let rest = line.strip_prefix('{').unwrap_or(&line);
         write!(writer, "{{\"node\":\"{}\",{rest}", self.node)
     }
+}
+
+/// Whether a stream gets colours, by `NO_COLOR`, `CLICOLOR_FORCE`, `CLICOLOR` and `TERM`.
+pub fn wants_colour(is_terminal: bool) -> bool {
+    let variable = |name| std::env::var_os(name).unwrap_or_default();
+    let is_forced = !variable("CLICOLOR_FORCE").is_empty() && variable("CLICOLOR_FORCE") != "0";
+    let is_able = is_terminal && variable("TERM") != "dumb" && variable("CLICOLOR") != "0";
+    variable("NO_COLOR").is_empty() && (is_forced || is_able)
 }
 
 #[cfg(test)]

@@ -8,6 +8,6 @@ pub mod memory;
 mod metrics;
 mod trace;
 
-pub use log::{LogFormat, init_log};
+pub use log::{LogFormat, init_log, wants_colour};
 pub use metrics::init_metrics;
 pub use trace::parse_traceparent;

@@ -33,7 +33,7 @@ impl std::str::FromStr for UserRole {
     type Err = String;
 
     fn from_str(s: &str) -> Result<Self, String> {
-        match s {
+        match s.trim().to_ascii_lowercase().as_str() {
             "admin" => Ok(Self::Admin),
             "user" => Ok(Self::User),
             _ => Err(format!("`{s}` is no role: use admin or user")),

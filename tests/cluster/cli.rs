@@ -1,5 +1,8 @@
 //! The command line as its users type it, against clusters of real processes.
 
+mod terminal;
+mod typed;
+
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
 use std::sync::LazyLock;
@@ -11,7 +14,7 @@ use serde_json::Value;
 /// The cluster that the tests of this file share; what they upload differs in its user.
 static CLUSTER: LazyLock<Processes> = LazyLock::new(|| {
     let cluster = Processes::up(1);
-    for name in ["echo", "sleep", "args", "exit_code", "trap"] {
+    for name in ["echo", "sleep", "args", "exit_code", "trap", "prints_slowly"] {
         cluster.must_upload(1, name, "");
     }
     cluster
@@ -23,6 +26,15 @@ fn out(output: &Output) -> String {
 
 fn err(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+/// Runs a script in the project's folder, in which `faasm` is this binary on the shared cluster.
+fn shell(script: &str) -> Output {
+    let folder = std::path::Path::new(env!("CARGO_BIN_EXE_faasm")).parent().expect("a folder");
+    let script = format!("PATH=$0:$PATH; unset FAASM_CLUSTER FAASM_TOKEN FAASM_CA; {script}");
+    let mut bash = Command::new("bash");
+    bash.args(["-c", &script]).arg(folder).current_dir(env!("CARGO_MANIFEST_DIR"));
+    bash.env("FAASM_DATA_DIR", CLUSTER.dir()).output().expect("bash starts")
 }
 
 /// Runs `faasm`, which must succeed; its stdout.

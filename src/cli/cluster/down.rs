@@ -6,8 +6,10 @@ use serde::Serialize;
 
 use super::layout::ClusterDirectory;
 use super::process::{RunningProcess, StartedProcess};
+use super::status;
 use crate::cli::exit::CliError;
 use crate::cli::node::{STOP_GRACE, STOP_MARGIN};
+use crate::cli::progress::Progress;
 use crate::cli::table::{TextTable, or_dash};
 use crate::cli::{GlobalArgs, out};
 use crate::id::NodeId;
@@ -30,6 +32,8 @@ pub enum NodeEnd {
     Killed,
     /// It is still there.
     Stuck,
+    /// It runs on, since `faasm cluster up` did not start it.
+    Foreign,
 }
 
 impl NodeEnd {
@@ -39,6 +43,7 @@ impl NodeEnd {
             Self::Stopped => "stopped",
             Self::Killed => "killed",
             Self::Stuck => "cannot be killed",
+            Self::Foreign => "still runs",
         }
     }
 }
@@ -59,7 +64,14 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> Result<(), CliErr
         .iter()
         .map(|id| StartedProcess::read(&layout.pid(*id)).and_then(|process| process.running()))
         .collect();
-    let ends = stop(&running, GRACE);
+    let progress = Progress::step("stopping the nodes; calls that run get 10 s to end");
+    let mut ends = stop(&running, GRACE);
+    for (node, end) in config.nodes.iter().zip(&mut ends) {
+        if *end == NodeEnd::Down && status::look(layout, &config, node, None).up {
+            *end = NodeEnd::Foreign;
+        }
+    }
+    drop(progress);
     let mut views = Vec::new();
     for ((id, running), end) in ids.iter().zip(&running).zip(ends) {
         if end != NodeEnd::Stuck {
@@ -74,6 +86,12 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> Result<(), CliErr
             let dir = layout.root().display();
             out::line(format!("{}\n\nThe data stays in {dir}.", table(&views)))?;
         }
+    }
+    if let Some(view) = views.iter().find(|view| view.end == NodeEnd::Foreign) {
+        return Err(CliError::local(format!(
+            "{} was not started by `faasm cluster`: stop its `faasm node` where it runs",
+            view.node
+        )));
     }
     match views.iter().find(|view| view.end == NodeEnd::Stuck) {
         None => Ok(()),

@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FlockOperation, flock};
 
 use crate::cli::exit::CliError;
+use crate::cli::hint::quote;
 use crate::cli::node::REMOVED;
 use crate::config::{ClusterConfig, NodeAddress, NodeOptions, certs_dir};
 use crate::id::NodeId;
@@ -88,6 +89,11 @@ impl ClusterDirectory {
         self.root.join(node.to_string())
     }
 
+    /// Whether the directory holds a whole cluster, with a directory for each node.
+    pub fn is_made_by_up(&self) -> bool {
+        self.config().exists() && self.root.join("lock").exists() && self.ca().exists()
+    }
+
     /// Whether the cluster has removed a node, as it heard itself.
     pub fn is_removed(&self, node: NodeId) -> bool {
         self.node(node).join(REMOVED).exists()
@@ -113,7 +119,8 @@ impl ClusterDirectory {
         if !self.config().exists() {
             let dir = self.root.display();
             return Err(CliError::local(format!(
-                "there is no cluster in {dir}: `faasm cluster up --data-dir {dir}` makes one"
+                "there is no cluster in {dir}: `faasm cluster up --data-dir {}` makes one",
+                quote(&self.root)
             )));
         }
         ClusterConfig::load(&self.config()).map_err(|error| CliError::local(error.to_string()))

@@ -8,7 +8,7 @@ use super::layout::ClusterDirectory;
 use crate::cli::cert;
 use crate::cli::exit::{CliError, ExitCodes};
 use crate::cli::secret;
-use crate::config::{ClusterConfig, NodeAddress, NodeOptions};
+use crate::config::{ClusterConfig, NodeAddress, NodeOptions, pem};
 use crate::id::{ClusterId, NodeId};
 use crate::wire::members::TokenHash;
 use crate::wire::token;
@@ -84,21 +84,20 @@ pub fn issue_certificates(
 
 /// Puts the authority's key beside a founder's certificate, if that is of this very authority.
 fn share_authority(layout: &ClusterDirectory, certs: &Path) -> Result<(), CliError> {
-    let read = |path: &Path| std::fs::read(path).map_err(|error| CliError::file(path, &error));
+    let read = |path: &Path| pem::read(path).map_err(|error| CliError::file(path, &error));
     let (ours, theirs) = (layout.ca().join("ca.pem"), certs.join("ca.pem"));
     let key = certs.join("ca-key.pem");
     if key.exists() || !ours.exists() || read(&ours)? != read(&theirs)? {
         return Ok(());
     }
-    let text = String::from_utf8_lossy(&read(&layout.ca().join("ca-key.pem"))?).into_owned();
+    let text = read(&layout.ca().join("ca-key.pem"))?;
     secret::write(&key, text.trim_end())
 }
 
 /// Keeps a copy of the options, checked, for this start and later ones.
 pub fn keep_options(layout: &ClusterDirectory, file: &Path) -> Result<(), CliError> {
-    NodeOptions::load(file).map_err(|error| usage(error.to_string()))?;
-    let text = std::fs::read(file).map_err(|error| CliError::file(file, &error))?;
-    write_whole(&layout.options(), &text)
+    let (_, text) = NodeOptions::load_with_text(file).map_err(|error| usage(error.to_string()))?;
+    write_whole(&layout.options(), text.as_bytes())
 }
 
 /// Says what of the request does not fit the cluster that is there.

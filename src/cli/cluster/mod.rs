@@ -3,6 +3,7 @@
 //! | file | what it decides |
 //! |---|---|
 //! | [`layout`] | where things are in the data directory |
+//! | [`lone`] | what is said in the directory of a single node |
 //! | [`make`] | a new cluster: addresses, authority, cluster file |
 //! | [`process`] | whether a process is the one that was started |
 //! | [`taken`] | who has the addresses of a node |
@@ -11,6 +12,7 @@
 mod down;
 pub mod interrupt;
 pub mod layout;
+pub mod lone;
 pub mod make;
 mod process;
 mod status;
@@ -19,8 +21,8 @@ mod up;
 
 use clap::{Args, Subcommand};
 
-use super::exit::CliError;
-use super::{GlobalArgs, client};
+use super::exit::{CliError, ExitCodes};
+use super::{GlobalArgs, client, named, out};
 
 /// Arguments of `faasm cluster`.
 #[derive(Debug, Args)]
@@ -54,7 +56,26 @@ The exit code is 0 when all nodes are ready, else 121.")]
 
 /// Runs `faasm cluster`.
 pub fn run(globals: &GlobalArgs, args: ClusterArgs) -> Result<(), CliError> {
-    let layout = layout::ClusterDirectory::new(&client::data_dir(globals)?);
+    let named = named::resolve(globals)?;
+    let layout = layout::ClusterDirectory::new(&client::data_dir(&named)?);
+    if let (Some(url), None) = (&named.cluster, &named.data_dir) {
+        let local = layout.root().display();
+        if globals.cluster.as_ref().is_some_and(|typed| typed != url) {
+            let message = format!(
+                "`faasm cluster` is for clusters on this machine; `faasm nodes` shows {url}"
+            );
+            return Err(CliError::new(ExitCodes::Usage, message));
+        }
+        out::note(format_args!(
+            "faasm: warning: this is the cluster in {local}; other commands go to {url}"
+        ));
+    }
+    if let Some(node) = lone::LoneNode::find(&layout)? {
+        return match args.command {
+            ClusterCommand::Status => node.status(globals),
+            _ => Err(CliError::local(node.describe())),
+        };
+    }
     match args.command {
         ClusterCommand::Up(args) => up::run(globals, &layout, &args),
         ClusterCommand::Down => down::run(globals, &layout),

@@ -74,6 +74,21 @@ impl StartedProcess {
 }
 
 impl RunningProcess {
+    /// The `faasm node` whose data directory this is, whoever started it.
+    pub fn node_in(dir: &Path) -> Option<Self> {
+        let dir = dir.canonicalize().ok()?;
+        std::fs::read_dir("/proc").ok()?.flatten().find_map(|entry| {
+            let process = StartedProcess::of(entry.file_name().to_str()?.parse().ok()?)?;
+            let line = std::fs::read(entry.path().join("cmdline")).ok()?;
+            line.split(|byte| *byte == 0).find(|word| word == b"node")?;
+            // Unlike a `sudo` or a `timeout` around it, the node has its Raft log open.
+            let files = std::fs::read_dir(entry.path().join("fd")).ok()?.flatten();
+            let mut paths = files.filter_map(|file| std::fs::read_link(file.path()).ok());
+            paths.find(|path| path.parent().is_some_and(|up| up != dir && up.starts_with(&dir)))?;
+            process.running()
+        })
+    }
+
     /// Asks it to end.
     pub fn terminate(&self) {
         self.send(Signal::TERM);

@@ -11,7 +11,7 @@ use crate::cli::client::{ClientRequest, ClusterClient};
 use crate::cli::credentials::ClientCredentials;
 use crate::cli::exit::{CliError, ExitCodes};
 use crate::cli::table::{TextTable, or_dash, yes_no};
-use crate::cli::{GlobalArgs, out};
+use crate::cli::{GlobalArgs, hint, out};
 use crate::config::{ClusterConfig, NodeAddress};
 use crate::id::NodeId;
 
@@ -21,15 +21,18 @@ const PROBE: Duration = Duration::from_secs(2);
 /// How a node of this machine is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct LocalNodeStatus {
-    node: String,
+    /// Its id.
+    pub node: String,
     /// Its process, if it runs.
     pid: Option<i32>,
-    up: bool,
+    /// Whether it runs here, or answers from wherever it runs.
+    pub up: bool,
     /// Whether it takes calls.
     pub ready: bool,
     /// Whether the cluster has removed it, for ever.
     removed: bool,
-    leader: bool,
+    /// Whether it leads consensus.
+    pub leader: bool,
     http: String,
     /// Of its HTTP API.
     url: String,
@@ -62,8 +65,9 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> Result<(), CliErr
     let ready = nodes.iter().filter(|node| node.ready).count();
     let dir = layout.root().display();
     let message = format!(
-        "{ready} of {} nodes are ready; `faasm cluster up --data-dir {dir}` starts those that are \
+        "{ready} of {} nodes are ready; `faasm cluster up --data-dir {}` starts those that are \
          down, their logs are {dir}/nN/node.log",
+        hint::quote(layout.root()),
         nodes.iter().filter(|node| !node.removed).count()
     );
     Err(CliError::new(ExitCodes::Unreachable, message))
@@ -71,7 +75,11 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> Result<(), CliErr
 
 /// Looks at every node.
 pub fn all(layout: &ClusterDirectory, config: &ClusterConfig) -> Vec<LocalNodeStatus> {
-    config.nodes.iter().map(|node| look(layout, config, node)).collect()
+    let one = |node: &NodeAddress| {
+        let started = StartedProcess::read(&layout.pid(NodeId(node.id)));
+        look(layout, config, node, started.and_then(|process| Some(process.running()?.pid)))
+    };
+    config.nodes.iter().map(one).collect()
 }
 
 /// Prints a table, or JSON.
@@ -89,15 +97,20 @@ pub fn print(
     out::line(table(nodes))
 }
 
-fn look(layout: &ClusterDirectory, config: &ClusterConfig, node: &NodeAddress) -> LocalNodeStatus {
+/// Looks at a node. It is asked also if no process is known: somebody else may have started it.
+pub fn look(
+    layout: &ClusterDirectory,
+    config: &ClusterConfig,
+    node: &NodeAddress,
+    pid: Option<i32>,
+) -> LocalNodeStatus {
     let id = NodeId(node.id);
-    let running = StartedProcess::read(&layout.pid(id)).and_then(|process| process.running());
-    let said = running.as_ref().and_then(|_| probe(layout, config, node));
+    let said = probe(layout, config, node).filter(|said| said.node == id.to_string());
     LocalNodeStatus {
         node: id.to_string(),
-        pid: running.as_ref().map(|running| running.pid),
-        up: running.is_some(),
-        ready: said.as_ref().is_some_and(|said| said.ready && said.node == id.to_string()),
+        pid,
+        up: pid.is_some() || said.is_some(),
+        ready: said.as_ref().is_some_and(|said| said.ready),
         removed: layout.is_removed(id),
         leader: said.is_some_and(|said| said.leader == Some(id.to_string())),
         http: node.http.to_string(),

@@ -15,7 +15,8 @@ use super::make::{self, NewClusterSpec};
 use super::process::{RunningProcess, StartedProcess};
 use super::{status, taken};
 use crate::cli::exit::CliError;
-use crate::cli::{GlobalArgs, out};
+use crate::cli::progress::Progress;
+use crate::cli::{GlobalArgs, hint, out};
 use crate::config::{ClusterConfig, MAX_NODES};
 use crate::id::NodeId;
 use crate::telemetry::LogFormat;
@@ -55,11 +56,11 @@ pub struct UpArgs {
     /// A file with the nodes and addresses of a new cluster; else free ports are picked.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Settings of the components, for this start and later ones.
+    /// Settings of the components, for this start and later ones; `faasm settings` prints all.
     #[arg(long, value_name = "FILE")]
     options: Option<PathBuf>,
     /// How log lines look.
-    #[arg(long, value_name = "FORMAT", default_value_t)]
+    #[arg(long, value_name = "FORMAT", ignore_case = true, default_value_t)]
     log: LogFormat,
 }
 
@@ -70,6 +71,9 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory, args: &UpArgs) -> Re
     let _lock = layout.lock()?;
     let config = prepare(layout, args)?;
     let before = status::all(layout, &config);
+    if args.options.is_some() && before.iter().any(|node| node.up) {
+        out::note("faasm: warning: nodes that run keep their settings until `faasm cluster down`");
+    }
     if before.iter().all(status::LocalNodeStatus::is_settled) {
         if !globals.json {
             out::line("The cluster is up already.\n")?;
@@ -82,7 +86,7 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory, args: &UpArgs) -> Re
     match ready {
         Ok(nodes) => {
             status::print(globals, layout, &config, &nodes)?;
-            if globals.json { Ok(()) } else { out::line(next_steps(globals)) }
+            if globals.json { Ok(()) } else { out::line(next_steps()) }
         }
         Err(error) => {
             give_up(layout, started);
@@ -135,6 +139,9 @@ fn start_missing(
             if before.is_some_and(|before| !before.wait_gone(Instant::now() + ENDING)) {
                 let text = format!("the process that was {id} ends, but has not ended; try again");
                 return Err(CliError::local(text));
+            }
+            if status::look(layout, config, node, None).up {
+                continue;
             }
             taken::check_free(node)?;
             // Known before anything else can fail: what was started is stopped then.
@@ -191,6 +198,7 @@ fn wait_ready(
     interrupt: &InterruptSignal,
 ) -> Result<Vec<status::LocalNodeStatus>, CliError> {
     let deadline = Instant::now() + READY;
+    let progress = Progress::step("starting the nodes");
     loop {
         start_missing(layout, config, log, started)?;
         for node in started.iter_mut() {
@@ -203,6 +211,7 @@ fn wait_ready(
         if nodes.iter().all(status::LocalNodeStatus::is_settled) {
             return Ok(nodes);
         }
+        progress.say(awaited(&nodes));
         if Instant::now() > deadline {
             return Err(late(layout, config, &nodes));
         }
@@ -210,6 +219,16 @@ fn wait_ready(
             return Err(CliError::local("interrupted: the nodes that were started are stopped"));
         }
     }
+}
+
+/// What a cluster that is not ready waits for.
+fn awaited(nodes: &[status::LocalNodeStatus]) -> String {
+    if !nodes.iter().any(|node| node.leader) {
+        return "waiting for the election of a leader".to_owned();
+    }
+    let late: Vec<_> =
+        nodes.iter().filter(|node| !node.is_settled()).map(|node| &*node.node).collect();
+    format!("waiting for {} to be ready", late.join(", "))
 }
 
 /// Stops what this command started.
@@ -285,15 +304,19 @@ fn tail(path: &Path, from: u64) -> String {
     }
 }
 
-fn next_steps(globals: &GlobalArgs) -> String {
-    let dir = match &globals.data_dir {
-        None => String::new(),
-        Some(dir) => format!(" --data-dir {}", dir.display()),
-    };
-    format!(
-        "\nNext:\n  faasm upload{dir} alice/hello hello.wasm\n  faasm invoke{dir} alice/hello \
-         --input world\n  faasm cluster{dir} down"
-    )
+fn next_steps() -> String {
+    let steps =
+        ["upload alice/hello hello.wasm", "invoke alice/hello --input world", "cluster down"];
+    let lines: Vec<String> = path_to_faasm().into_iter().chain(steps.map(hint::command)).collect();
+    format!("\nNext:\n  {}", lines.join("\n  "))
+}
+
+/// The line that lets a shell find this binary, if it finds no `faasm`.
+fn path_to_faasm() -> Option<String> {
+    let path = std::env::var_os("PATH")?;
+    let is_found = std::env::split_paths(&path).any(|folder| folder.join("faasm").is_file());
+    let binary = std::env::current_exe().ok().filter(|_| !is_found)?;
+    Some(format!("export PATH={}:\"$PATH\"", hint::quote(binary.parent()?)))
 }
 
 #[cfg(test)]
@@ -313,12 +336,5 @@ mod tests {
         std::fs::write(&path, "old\n").unwrap();
         assert_eq!(tail(&path, 4), "");
         assert!(tail(&dir.path().join("none"), 0).contains("No such file"));
-    }
-
-    #[test]
-    fn the_next_steps_name_the_directory_that_was_given() {
-        let globals = GlobalArgs { data_dir: Some("/d".into()), ..GlobalArgs::default() };
-        assert!(next_steps(&globals).contains("faasm cluster --data-dir /d down"));
-        assert!(next_steps(&GlobalArgs::default()).contains("faasm cluster down"));
     }
 }

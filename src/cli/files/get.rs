@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use super::names::FileName;
-use super::progress::TransferProgress;
 use super::{folder, print, usage};
 use crate::cli::client::ClusterClient;
 use crate::cli::exit::{CliError, ExitCodes};
+use crate::cli::progress::FilesProgress;
 use crate::cli::transfer::{BodySource, SiblingFile, TransferRequest, save};
 use crate::wire::tar::{TarKind, TarMember, TarPiece, TarReader};
 
@@ -40,7 +40,7 @@ pub fn get(
     let url = format!("{}?pack", path.url());
     let mut body = client.transfer(&read(&url))?.into_body().into_reader();
     let mut here = LocalFolder::new(if into { to.join(&own) } else { to.clone() });
-    let progress = TransferProgress::of(total);
+    let progress = FilesProgress::of(total.files, total.bytes);
     let (mut reader, mut buffer) = (TarReader::default(), vec![0; READ]);
     let mut coming: Option<ComingFile> = None;
     let broken = |why: &dyn std::fmt::Display| {

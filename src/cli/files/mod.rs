@@ -3,7 +3,6 @@
 mod get;
 mod local;
 mod names;
-pub mod progress;
 mod put;
 
 use std::path::PathBuf;
@@ -16,7 +15,7 @@ use super::client::{ANSWER, ClientRequest, ClusterClient};
 use super::exit::{CliError, ExitCodes};
 use super::table::{TextTable, size};
 use super::transfer::{BodySource, TransferRequest, save};
-use super::{GlobalArgs, out};
+use super::{GlobalArgs, hint, out};
 use crate::api::calls::DeletedView;
 use crate::api::files::{FileView, FilesView, UsageView};
 use crate::api::query::encode;
@@ -308,7 +307,10 @@ fn moved(client: &ClusterClient, paths: &[FileName], how: &str) -> Result<(), Cl
 /// Prints a file.
 fn print(client: &ClusterClient, path: &FileName) -> Result<(), CliError> {
     if is_folder(client, path)? {
-        let message = format!("{path} is a folder: `faasm files ls {path}` shows what is in it");
+        let message = format!(
+            "{path} is a folder: `faasm files ls {}` shows what is in it",
+            hint::quote(path.to_string())
+        );
         return Err(CliError::new(ExitCodes::Usage, message));
     }
     let (url, source) = (path.url(), BodySource::Nothing);

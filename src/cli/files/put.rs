@@ -2,18 +2,17 @@
 
 use std::io::Read;
 use std::path::Path;
-use std::sync::Arc;
 
 use parking_lot::Mutex;
 
 use super::local::{LocalFile, LocalFiles, Portion};
 use super::names::FileName;
-use super::progress::TransferProgress;
 use super::{LONG, is_folder};
 use crate::api::files::{FileView, UsageView};
 use crate::api::times::moment;
 use crate::cli::client::{ClientRequest, ClusterClient};
 use crate::cli::exit::{CliError, ExitCodes};
+use crate::cli::progress::FilesProgress;
 use crate::cli::transfer::{BodySource, TransferRequest};
 use crate::wire::tar::{END, TarKind, padding};
 
@@ -50,7 +49,7 @@ pub fn put(client: &ClusterClient, paths: &[String]) -> Result<UsageView, CliErr
         files.add(path, &name)?;
     }
     let usage = files.usage();
-    let sender = FileSender { client, to, progress: Arc::new(TransferProgress::of(usage)) };
+    let sender = FileSender { client, to, progress: FilesProgress::of(usage.files, usage.bytes) };
     let (first, last) = files.portions();
     sender.send_all(first)?;
     sender.send_all(last)?;
@@ -75,7 +74,7 @@ fn read(mut coming: crate::cli::transfer::IncomingReply) -> Result<FileView, Cli
 struct FileSender<'a> {
     client: &'a ClusterClient,
     to: FileName,
-    progress: Arc<TransferProgress>,
+    progress: FilesProgress,
 }
 
 impl FileSender<'_> {
@@ -118,7 +117,7 @@ impl FileSender<'_> {
         };
         let modified = moment(member.modified);
         let url = format!("{}?parents&mode={:o}&modified={modified}", to.url(), member.mode);
-        let source = BodySource::Shown(from.clone(), self.progress.clone());
+        let source = BodySource::Shown(from.clone(), self.progress.bytes.clone());
         let asked = TransferRequest { method: "PUT", path: &url, headers: &[], source };
         read(self.client.transfer(&asked)?)?;
         self.progress.more(1, 0);

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cli::cluster::make::write_whole;
 use crate::cli::exit::CliError;
-use crate::config::ClusterConfig;
+use crate::config::{ClusterConfig, read_toml};
 use crate::id::NodeId;
 
 /// Where things are in the data directory of one node.
@@ -63,10 +63,8 @@ impl NodeDirectory {
         if !path.exists() {
             return Ok(None);
         }
-        let text = std::fs::read_to_string(&path).map_err(|error| CliError::file(&path, &error))?;
-        let which: DirectoryState = toml::from_str(&text).map_err(|error| {
-            CliError::local(format!("{}: {error}; restore it from a backup", path.display()))
-        })?;
+        let which: DirectoryState = read_toml(&path)
+            .map_err(|error| CliError::local(format!("{error}; restore it from a backup")))?;
         let cluster = ClusterConfig::load(&self.cluster())
             .map_err(|error| CliError::local(error.to_string()))?;
         Ok(Some((cluster, NodeId(which.id))))

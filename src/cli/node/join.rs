@@ -1,7 +1,5 @@
 //! `faasm node --join`: a further node of a running cluster.
 
-use std::path::PathBuf;
-
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
@@ -11,8 +9,8 @@ use crate::api::nodes::{JoinAnswer, JoinRequest, MemberPlaceView};
 use crate::cli::client::{self, ClientRequest, ClusterClient};
 use crate::cli::credentials::ClientCredentials;
 use crate::cli::exit::{CliError, ExitCodes};
-use crate::cli::secret;
 use crate::cli::tls::TlsTrust;
+use crate::cli::{address, secret, token};
 use crate::config::{ClusterConfig, NodeAddress};
 use crate::id::NodeId;
 use crate::net::{NewKey, NodeIdentity, authority_hash};
@@ -37,7 +35,7 @@ pub fn join(
     let (http, quic) = joining.listen.resolve()?;
     let token = read_token(joining.token)?;
     let key = keep_key(home)?;
-    let base = client::base_url(joining.member)?;
+    let base = address::base_url(joining.member)?;
     // Also in the clear: another cluster may have that address.
     let authority = authority(&base, &token)?;
     let client = if base.starts_with("https://") {
@@ -114,21 +112,17 @@ fn strange(what: &str) -> CliError {
     CliError::new(ExitCodes::Unreachable, message)
 }
 
-/// The token itself, or the first line of the file that is named.
+/// The token itself, or the one in the file that is named.
 fn read_token(given: &str) -> Result<String, CliError> {
-    if given.starts_with("faasm_join_") {
-        return Ok(given.to_owned());
-    }
-    let path = PathBuf::from(given);
-    let text = std::fs::read_to_string(&path).map_err(|error| {
-        // The text may be a token that was mistyped: it is not repeated.
-        let message = format!(
-            "--token is no join token (`faasm nodes token` prints one), and no file that \
-             holds one: {error}"
-        );
-        CliError::new(ExitCodes::Usage, message)
-    })?;
-    Ok(text.trim().to_owned())
+    let why = match token::resolve(given) {
+        Ok(token) if token.starts_with("faasm_join_") => return Ok(token),
+        Ok(_) => "it does not begin with faasm_join_".to_owned(),
+        Err(error) => error.message,
+    };
+    let message = format!(
+        "--token is no join token (`faasm nodes token` prints one), and no file that holds one: {why}"
+    );
+    Err(CliError::new(ExitCodes::Usage, message))
 }
 
 /// The authority that the member shows, if it is the one that the token names: before anything

@@ -1,7 +1,7 @@
 //! `faasm node`: runs one node until it is told to stop.
 
 mod bootstrap;
-mod home;
+pub mod home;
 mod join;
 pub mod listen;
 
@@ -12,8 +12,9 @@ use clap::Args;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::GlobalArgs;
+use super::cluster::layout::ClusterDirectory;
 use super::exit::{CliError, ExitCodes};
+use super::{GlobalArgs, address, hint};
 use crate::config::{ClusterConfig, NodeConfig, NodeOptions};
 use crate::id::NodeId;
 use crate::node::{Node, NodeEnding};
@@ -66,9 +67,9 @@ pub struct NodeArgs {
     #[command(flatten)]
     listen: listen::ListenAddresses,
     /// How log lines look.
-    #[arg(long, value_name = "FORMAT", default_value_t)]
+    #[arg(long, value_name = "FORMAT", ignore_case = true, default_value_t)]
     log: LogFormat,
-    /// Settings of the components, where they differ from the defaults.
+    /// Settings of the components, where they differ from the defaults that `faasm settings` prints.
     #[arg(long, value_name = "FILE")]
     options: Option<PathBuf>,
     /// Leave the session of the process that started it (`faasm cluster up` does).
@@ -144,6 +145,15 @@ fn at_home(
     if let Some(kept) = home.load()? {
         return Ok(kept);
     }
+    if ClusterDirectory::new(home.root()).is_made_by_up() {
+        let message = format!(
+            "{} holds a whole cluster, which `faasm cluster up --data-dir {}` starts; a new node needs \
+             an empty directory",
+            home.root().display(),
+            hint::quote(home.root())
+        );
+        return Err(CliError::new(ExitCodes::Usage, message));
+    }
     // Before a place in a cluster is taken that this directory could not fill.
     if (args.bootstrap || args.join.is_some()) && crate::node::has_started(home.root()) {
         let message = format!(
@@ -157,7 +167,7 @@ fn at_home(
         return bootstrap::make(home, &args.name, &args.listen);
     }
     if let Some(member) = &args.join {
-        let from = std::env::var("FAASM_JOIN_TOKEN").ok().filter(|token| !token.is_empty());
+        let from = address::variable("FAASM_JOIN_TOKEN");
         let token = globals.token.clone().or(from).ok_or_else(|| {
             let message = "a node joins with a token: `faasm nodes token` on the cluster prints \
                            one for --token";

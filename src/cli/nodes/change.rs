@@ -7,6 +7,7 @@ use crate::api::nodes::{ChangedView, SelfView};
 use crate::cli::client::{ANSWER, ClientRequest, ClusterClient};
 use crate::cli::cluster::interrupt::InterruptSignal;
 use crate::cli::exit::{CliError, ExitCodes};
+use crate::cli::progress::Progress;
 use crate::cli::{GlobalArgs, out};
 use crate::id::NodeId;
 
@@ -49,6 +50,7 @@ fn drain_and_wait(client: &ClusterClient, node: NodeId, within: Duration) -> Res
     let deadline = Instant::now() + within;
     let interrupt = InterruptSignal::watch()?;
     let _: ChangedView = client.json(ask("PUT", &format!("/v1/nodes/{node}/drain")))?;
+    let progress = Progress::step(format!("draining {node}"));
     let mut idle = false;
     loop {
         let nodes: NodesView = client.json(ClientRequest::get("/v1/nodes"))?;
@@ -59,6 +61,10 @@ fn drain_and_wait(client: &ClusterClient, node: NodeId, within: Duration) -> Res
             return Ok(());
         }
         let state: SelfView = client.json_at(&view.http, ClientRequest::get("/v1/nodes/self"))?;
+        progress.say(format!(
+            "draining {node}: {} calls, {} blobs and {} shards are left",
+            state.calls, state.blobs, state.shards
+        ));
         // Twice: a request that came before the node knew may not be a call yet.
         let was_idle = std::mem::replace(&mut idle, is_idle(&state));
         if was_idle && idle {

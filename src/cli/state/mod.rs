@@ -15,6 +15,7 @@ use super::{GlobalArgs, out};
 use crate::api::calls::DeletedView;
 use crate::api::query::encode;
 use crate::api::values::{InfoView, ValueView, ValuesView};
+use crate::config::units::parse_size;
 use crate::id::Name;
 use crate::wire::shards::{MAX_KEY, StateKey};
 
@@ -65,10 +66,10 @@ Examples:
         #[arg(short, long, value_name = "FILE")]
         output: Option<PathBuf>,
         /// From this byte on.
-        #[arg(long, value_name = "N")]
+        #[arg(long, value_name = "SIZE", value_parser = parse_size)]
         offset: Option<u64>,
         /// At most so many bytes.
-        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+        #[arg(long, value_name = "SIZE", value_parser = length)]
         len: Option<u64>,
         #[command(flatten)]
         conditions: WriteConditions,
@@ -87,7 +88,7 @@ Examples:
         #[arg(value_name = "FILE", default_value = "-")]
         file: PathBuf,
         /// Write into the value from this byte on, and leave the rest.
-        #[arg(long, value_name = "N")]
+        #[arg(long, value_name = "SIZE", value_parser = parse_size)]
         offset: Option<u64>,
         #[command(flatten)]
         conditions: WriteConditions,
@@ -112,6 +113,13 @@ Example:
         #[arg(value_name = "USER/KEY")]
         value: ValueName,
     },
+}
+
+fn length(text: &str) -> Result<u64, String> {
+    match parse_size(text).map_err(|error| error.to_string())? {
+        0 => Err("1 byte or more is allowed".to_owned()),
+        length => Ok(length),
+    }
 }
 
 /// What must be so, else nothing is done.

@@ -3,6 +3,7 @@
 use axum::extract::{FromRequestParts, RawPathParams};
 use http::request::Parts;
 
+use crate::config::units::parse_size;
 use crate::gateway::access::RequestPrincipal;
 use crate::gateway::error::ApiError;
 use crate::gateway::query;
@@ -66,7 +67,7 @@ pub fn offset(query: Option<&str>) -> Result<Option<u64>, ApiError> {
     for (name, value) in query::parse(query)? {
         match name.as_str() {
             "offset" => {
-                let number = value.parse().ok().filter(|offset| *offset < MAX_VALUE);
+                let number = parse_size(&value).ok().filter(|offset| *offset < MAX_VALUE);
                 let why = format!("0 to {} are allowed", MAX_VALUE - 1);
                 offset = Some(number.ok_or_else(|| query::bad(&name, why))?);
             }

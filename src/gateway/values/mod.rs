@@ -371,7 +371,7 @@ fn check_len(at: u64, more: u64) -> Result<(), ApiError> {
     if at.saturating_add(more) <= MAX_VALUE {
         return Ok(());
     }
-    let detail = format!("a value has at most {MAX_VALUE} bytes");
+    let detail = format!("a value has at most {}", format_size(MAX_VALUE));
     Err(ApiError::new(Errno::TooBig, detail))
 }
 

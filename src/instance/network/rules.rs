@@ -264,10 +264,11 @@ impl FromStr for NetworkRule {
                  10.1.0.0/16:5432/udp, [2001:db8::]/32:* or *:443"
             )
         };
-        let (rest, protocol) = match text.rsplit_once('/') {
+        let rule = text.trim().to_ascii_lowercase();
+        let (rest, protocol) = match rule.rsplit_once('/') {
             Some((rest, "tcp")) => (rest, Some(NetworkProtocol::Tcp)),
             Some((rest, "udp")) => (rest, Some(NetworkProtocol::Udp)),
-            _ => (text, None),
+            _ => (rule.as_str(), None),
         };
         let (host, port) = rest.rsplit_once(':').ok_or_else(|| wrong("a port is missing"))?;
         let port = match port {

@@ -1,7 +1,10 @@
 //! `faasm invoke`.
 
-use std::io::{Read, Write};
-use std::path::{Path, PathBuf};
+mod piped;
+mod streamed;
+
+use std::io::IsTerminal;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
@@ -10,10 +13,9 @@ use super::client::{ANSWER, ClientReply, ClientRequest, ClusterClient, MARGIN};
 use super::exit::{CliError, ExitCodes};
 use super::functions::variable;
 use super::schedule::due_at;
-use super::{GlobalArgs, out};
+use super::{GlobalArgs, input, out, progress};
 use crate::api::calls::{CALL_HEADER, FinishedView, NODE_HEADER, RESULT_HEADER, SubmittedView};
 use crate::api::query::encode;
-use crate::blobs::MAX_BLOB;
 use crate::calls::{DEFAULT_DEADLINE, MAX_DEADLINE};
 use crate::config::units::{UnitError, parse_duration};
 use crate::id::{FunctionKey, NodeId};
@@ -22,8 +24,12 @@ use crate::wire::function::PlacementPolicy;
 /// Arguments of `faasm invoke`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
+The output goes to stdout. What the function prints goes to stderr as it comes, with the id of the
+call.
+
 Examples:
   faasm invoke alice/hello --input world
+  echo world | faasm invoke alice/hello
   faasm invoke alice/count --input-file text.txt --timeout 5s -- --top 10
   faasm invoke alice/count --input-file - --async
   faasm invoke alice/count --in 10m")]
@@ -31,12 +37,6 @@ pub struct InvokeArgs {
     /// The function, as USER/NAME.
     #[arg(value_name = "USER/NAME")]
     function: FunctionKey,
-    /// Its input, as text.
-    #[arg(long, value_name = "TEXT", conflicts_with = "input_file")]
-    input: Option<String>,
-    /// A file with its input; - for stdin.
-    #[arg(long, value_name = "FILE")]
-    input_file: Option<PathBuf>,
     /// Print the call's id and do not wait for its end.
     #[arg(long = "async")]
     detached: bool,
@@ -46,106 +46,114 @@ pub struct InvokeArgs {
     /// Begin it after so long, as in 10m, and print its id.
     #[arg(long = "in", value_name = "TIME", value_parser = parse_duration)]
     later: Option<Duration>,
-    /// The only node that may run it.
-    #[arg(long, value_name = "N")]
-    node: Option<NodeId>,
-    /// Longest time the call and all below it may take, as in 500ms or 5s.
-    #[arg(long, value_name = "TIME", value_parser = timeout)]
-    timeout: Option<Duration>,
-    /// How a node is chosen, instead of the function's own policy: bin-pack, spread or locality.
-    #[arg(long, value_name = "P")]
-    policy: Option<PlacementPolicy>,
-    /// A variable of its environment for this call; NAME alone has the value that it has here. Any number.
-    #[arg(short = 'e', long = "env", value_name = "NAME[=VALUE]")]
-    environment: Vec<String>,
-    /// Do not print on stderr what the function wrote to its stdout and stderr.
-    #[arg(short, long)]
-    quiet: bool,
-    /// What `main` is given after the function's name.
-    #[arg(last = true, value_name = "ARGS")]
-    args: Vec<String>,
+    #[command(flatten)]
+    call: CallArgs,
 }
 
-/// Runs a function; gives its result, for the exit code.
+/// How a function is called.
+#[derive(Debug, Clone, Default, Args)]
+pub struct CallArgs {
+    /// Its input, as text [default: what is piped into stdin].
+    #[arg(long, value_name = "TEXT", conflicts_with = "input_file")]
+    pub input: Option<String>,
+    /// A file with its input; - for stdin.
+    #[arg(long, value_name = "FILE")]
+    pub input_file: Option<PathBuf>,
+    /// The only node that may run it.
+    #[arg(long, value_name = "N")]
+    pub node: Option<NodeId>,
+    /// Longest time the call and all below it may take, as in 500ms or 5s.
+    #[arg(long, value_name = "TIME", value_parser = timeout)]
+    pub timeout: Option<Duration>,
+    /// How a node is chosen, instead of the function's own policy: bin-pack, spread or locality.
+    #[arg(long, value_name = "P")]
+    pub policy: Option<PlacementPolicy>,
+    /// A variable of its environment for this call; NAME alone has the value that it has here. Any number.
+    #[arg(short = 'e', long = "env", value_name = "NAME[=VALUE]")]
+    pub environment: Vec<String>,
+    /// Show only the output and errors: not what the function prints, nor the call's id.
+    #[arg(short, long)]
+    pub quiet: bool,
+    /// What `main` is given after the function's name.
+    #[arg(last = true, value_name = "ARGS")]
+    pub args: Vec<String>,
+}
+
+/// Runs a function; returns its result, for the exit code.
 pub fn run(globals: &GlobalArgs, args: &InvokeArgs) -> Result<u8, CliError> {
     let client = ClusterClient::find(globals)?;
-    let detached = args.detached || args.at.is_some() || args.later.is_some();
-    let input = read_input(args.input.as_deref(), args.input_file.as_deref())?;
-    let path = path(args)?;
-    let within = match detached {
-        true => ANSWER,
-        false => args.timeout.unwrap_or(DEFAULT_DEADLINE) + MARGIN,
-    };
-    let reply = client.ask(ClientRequest {
-        method: "POST",
-        path: &path,
-        body: &input,
-        within,
-        headers: &[],
-    });
-    if !detached && !args.quiet && !globals.json {
-        show_log(&client, &reply);
+    let start = start(args)?;
+    if start.is_empty() {
+        return call(&client, &args.function, &args.call, globals.json);
     }
-    let reply = reply?;
-    if detached {
-        let submitted: SubmittedView = reply.json()?;
-        match globals.json {
-            true => out::json(&submitted)?,
-            false => out::line(&submitted.call)?,
-        }
-        return Ok(0);
-    }
-    let result = result_of(&reply)?;
+    let path = path(&args.function, &args.call, start)?;
+    let submitted: SubmittedView = client.json(post(&path, &read_input(&args.call)?, ANSWER))?;
     match globals.json {
+        true => out::json(&submitted)?,
+        false => out::line(&submitted.call)?,
+    }
+    if !args.call.quiet && std::io::stdout().is_terminal() && !globals.json {
+        let call = submitted.call;
+        out::note(format_args!("faasm: see `faasm logs -f {call}` and `faasm output {call}`"));
+    }
+    Ok(0)
+}
+
+/// Calls a function and waits for it; prints its output and returns its result.
+pub fn call(
+    client: &ClusterClient,
+    function: &FunctionKey,
+    args: &CallArgs,
+    json: bool,
+) -> Result<u8, CliError> {
+    if args.quiet {
+        progress::silence();
+    }
+    let is_streamed = !args.quiet && !json;
+    let path = path(function, args, Vec::from_iter(is_streamed.then(|| "stream".to_owned())))?;
+    let input = read_input(args)?;
+    let request = post(&path, &input, args.timeout.unwrap_or(DEFAULT_DEADLINE) + MARGIN);
+    if is_streamed {
+        return streamed::call(client, request);
+    }
+    let reply = client.ask(request)?;
+    let result = result_of(&reply)?;
+    match json {
         true => out::json(&finished(&reply, result))?,
         false => out::bytes(&reply.body)?,
     }
     Ok(result)
 }
 
-/// Shows what the function printed, as far as a node still has it: the call is over, whatever comes of this.
-fn show_log(client: &ClusterClient, reply: &Result<ClientReply, CliError>) {
-    let call = match reply {
-        Ok(reply) => Some(reply.header(CALL_HEADER)),
-        Err(error) => error.answer.as_ref().and_then(|answer| answer.call.as_deref()),
-    };
-    let Some(call) = call.filter(|call| !call.is_empty()) else { return };
-    if let Ok(log) = client.ask(ClientRequest::get(&format!("/v1/calls/{call}/logs"))) {
-        drop(std::io::stderr().write_all(&log.body));
-    }
+fn post<'a>(path: &'a str, body: &'a [u8], within: Duration) -> ClientRequest<'a> {
+    ClientRequest { method: "POST", path, body, within, headers: &[] }
 }
 
 pub(super) fn timeout(text: &str) -> Result<Duration, String> {
     let time = parse_duration(text).map_err(|error: UnitError| error.to_string())?;
-    match time.is_zero() || time > MAX_DEADLINE {
+    match time.as_millis() == 0 || time > MAX_DEADLINE {
         true => Err(format!("1ms to {}h are allowed", MAX_DEADLINE.as_secs() / 3600)),
         false => Ok(time),
     }
 }
 
-/// An input, as text or from a file.
-pub(super) fn read_input(text: Option<&str>, file: Option<&Path>) -> Result<Vec<u8>, CliError> {
-    if let Some(text) = text {
-        return Ok(text.as_bytes().to_vec());
+fn read_input(args: &CallArgs) -> Result<Vec<u8>, CliError> {
+    if args.input.is_some() || args.input_file.is_some() {
+        return input::named(args.input.as_deref(), args.input_file.as_deref());
     }
-    let Some(path) = file else { return Ok(Vec::new()) };
-    let mut input = Vec::new();
-    let failed = |error| CliError::file(path, &error);
-    // One byte more than can be sent shows that there is more.
-    match path.as_os_str() == "-" {
-        true => std::io::stdin().take(MAX_BLOB + 1).read_to_end(&mut input),
-        false => std::fs::File::open(path)
-            .and_then(|file| file.take(MAX_BLOB + 1).read_to_end(&mut input)),
+    let piped =
+        piped::read(args.timeout.unwrap_or(DEFAULT_DEADLINE)).map_err(input::stdin_failed)?;
+    if piped.is_none() && !args.quiet {
+        out::note(
+            "faasm: warning: stdin stays open, so the call has no input: `--input-file -` waits for \
+             its end, `--input ''` does not look at it",
+        );
     }
-    .map_err(failed)?;
-    if input.len() as u64 > MAX_BLOB {
-        let message = format!("{}: larger than the {MAX_BLOB} bytes allowed", path.display());
-        return Err(CliError::local(message));
-    }
-    Ok(input)
+    Ok(piped.unwrap_or_default())
 }
 
-fn path(args: &InvokeArgs) -> Result<String, CliError> {
+/// The parameters of a call that is not waited for; none for other calls.
+fn start(args: &InvokeArgs) -> Result<Vec<String>, CliError> {
     let mut query = Vec::new();
     if args.detached {
         query.push("async".to_owned());
@@ -156,6 +164,14 @@ fn path(args: &InvokeArgs) -> Result<String, CliError> {
     if let Some(later) = args.later {
         query.push(format!("in={}ms", later.as_millis()));
     }
+    Ok(query)
+}
+
+fn path(
+    function: &FunctionKey,
+    args: &CallArgs,
+    mut query: Vec<String>,
+) -> Result<String, CliError> {
     if let Some(timeout) = args.timeout {
         query.push(format!("timeout={}ms", timeout.as_millis()));
     }
@@ -171,7 +187,7 @@ fn path(args: &InvokeArgs) -> Result<String, CliError> {
     }
     query.extend(args.args.iter().map(|arg| format!("arg={}", encode(arg))));
     let mark = if query.is_empty() { "" } else { "?" };
-    Ok(format!("/v1/functions/{}/invoke{mark}{}", args.function, query.join("&")))
+    Ok(format!("/v1/functions/{function}/invoke{mark}{}", query.join("&")))
 }
 
 fn result_of(reply: &ClientReply) -> Result<u8, CliError> {
@@ -230,6 +246,7 @@ mod tests {
         ];
         let expected = "/v1/functions/a/b/invoke\
                         ?async&timeout=5000ms&policy=spread&node=n2&env=A%3D1%3D2&arg=--top&arg=a%20b%26c";
+        let path = |args: &InvokeArgs| path(&args.function, &args.call, start(args).unwrap());
         assert_eq!(path(&parse(&line).unwrap()).unwrap(), expected);
         assert_eq!(path(&parse(&["a/b"]).unwrap()).unwrap(), "/v1/functions/a/b/invoke");
     }
@@ -247,20 +264,5 @@ mod tests {
         ] {
             assert!(parse(line).is_err(), "{line:?} was taken");
         }
-    }
-
-    #[test]
-    fn the_input_is_text_or_a_file_or_nothing() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), b"\0bytes").unwrap();
-        let name = file.path().to_str().unwrap();
-        let read_of =
-            |args: &InvokeArgs| read_input(args.input.as_deref(), args.input_file.as_deref());
-        assert_eq!(read_of(&parse(&["a/b"]).unwrap()).unwrap(), b"");
-        assert_eq!(read_of(&parse(&["a/b", "--input", "x"]).unwrap()).unwrap(), b"x");
-        let read = read_of(&parse(&["a/b", "--input-file", name]).unwrap()).unwrap();
-        assert_eq!(read, b"\0bytes");
-        let error = read_of(&parse(&["a/b", "--input-file", "/no/file"]).unwrap()).unwrap_err();
-        assert!(error.exit == ExitCodes::Local && error.message.contains("/no/file"), "{error}");
     }
 }

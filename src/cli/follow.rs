@@ -1,0 +1,75 @@
+//! Following a call that runs: what it prints, what it waits for, how it ends.
+
+use std::io::Read;
+use std::sync::mpsc;
+use std::time::Duration;
+
+use super::client::{ClientRequest, ClusterClient, MARGIN};
+use super::exit::CliError;
+use super::progress::Progress;
+use crate::api::calls::CallView;
+
+/// Longest wait asked of a node at once: so a node that dies meanwhile is noticed.
+pub const WAIT_STEP: Duration = Duration::from_secs(20);
+
+/// Bytes read at once, and how many such pieces wait to be printed: as much as a job may write.
+const PIECE: usize = 64 << 10;
+const WAITING: usize = 1024;
+
+/// How the printing of a body ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PrintEnd {
+    /// All of it was printed.
+    Whole,
+    /// It broke off.
+    Broken,
+    /// Nobody reads it any more, as behind `| head`.
+    Unread,
+}
+
+/// Prints a body as it comes. It is read on while nobody takes what is printed, as when a pager waits: a
+/// node ends the call of a client that stops reading. `write` returns whether anybody still reads.
+pub fn print(
+    mut body: impl Read + Send + 'static,
+    mut write: impl FnMut(&[u8]) -> Result<bool, CliError>,
+) -> Result<PrintEnd, CliError> {
+    let (reads, prints) = mpsc::sync_channel(WAITING);
+    std::thread::spawn(move || {
+        loop {
+            let mut piece = vec![0; PIECE];
+            let read = body.read(&mut piece);
+            let over = !matches!(read, Ok(1..));
+            piece.truncate(*read.as_ref().unwrap_or(&0));
+            if reads.send(read.map(|_| piece)).is_err() || over {
+                return;
+            }
+        }
+    });
+    for read in prints {
+        match read {
+            Ok(piece) if piece.is_empty() => return Ok(PrintEnd::Whole),
+            Ok(piece) if write(&piece)? => {}
+            Ok(_) => return Ok(PrintEnd::Unread),
+            Err(_) => return Ok(PrintEnd::Broken),
+        }
+    }
+    Ok(PrintEnd::Broken)
+}
+
+/// Shows the phase of a call, and what a job waits for.
+pub fn waiting(client: &ClusterClient, call: &str) -> Progress {
+    let client = client.clone();
+    let path = format!("/v1/calls/{call}");
+    Progress::watched(format!("call {call}"), move || {
+        let record: CallView = client.json(ClientRequest::get(&path)).ok()?;
+        let detail =
+            record.job.map(|job| job.note).or(record.node.map(|node| format!("on {node}")));
+        Some(format!("call {}: {} {}", record.call, record.phase, detail.unwrap_or_default()))
+    })
+}
+
+/// The record of a call whose prints have ended.
+pub fn ended(client: &ClusterClient, call: &str) -> Result<CallView, CliError> {
+    let path = format!("/v1/calls/{call}?wait={}ms", WAIT_STEP.as_millis());
+    client.json(ClientRequest { within: WAIT_STEP + MARGIN, ..ClientRequest::get(&path) })
+}

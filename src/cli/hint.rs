@@ -1,0 +1,112 @@
+//! Commands that messages suggest. Pasted into the same shell, they reach the same cluster.
+
+use std::ffi::OsStr;
+use std::path::Path;
+use std::sync::OnceLock;
+
+use super::GlobalArgs;
+
+/// Commands that ask no cluster.
+const OFFLINE: [&str; 13] = [
+    "node",
+    "use",
+    "settings",
+    "help",
+    "new",
+    "build",
+    "setup",
+    "cc",
+    "c++",
+    "mpicc",
+    "completion",
+    "cert init",
+    "cert issue",
+];
+
+/// The options that named the cluster, each with a space before it.
+static OPTIONS: OnceLock<String> = OnceLock::new();
+
+/// Notes how this command line named its cluster.
+pub fn remember(globals: &GlobalArgs) {
+    OPTIONS.get_or_init(|| options(globals));
+}
+
+/// The command line `faasm WORDS` for this cluster.
+pub fn command(words: &str) -> String {
+    completed(words, OPTIONS.get().map_or("", String::as_str))
+}
+
+/// A message in which each `faasm …` between backticks is for this cluster. Nodes write such hints
+/// too, and cannot know how the client named them.
+pub fn pasteable(message: &str) -> String {
+    let mut parts = message.split("`faasm ");
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        text += &match part.split_once('`') {
+            Some((words, rest)) => format!("`{}`{rest}", command(words)),
+            None => format!("`faasm {part}"),
+        };
+    }
+    text
+}
+
+/// One word for a shell.
+pub fn quote(word: impl AsRef<OsStr>) -> String {
+    let word = word.as_ref().to_string_lossy();
+    // Only a NUL cannot be quoted, and no argument has one.
+    shlex::try_quote(&word).unwrap_or_default().into_owned()
+}
+
+fn options(globals: &GlobalArgs) -> String {
+    // Messages end up in logs: a token is repeated only as the name of its file.
+    let token = |given: &String| quote(if Path::new(given).is_file() { given } else { "TOKEN" });
+    let typed = [
+        ("--data-dir", globals.data_dir.as_ref().map(quote)),
+        ("--cluster", globals.cluster.as_ref().map(quote)),
+        ("--ca", globals.ca.as_ref().map(quote)),
+        ("--token", globals.token.as_ref().map(token)),
+    ];
+    typed.into_iter().filter_map(|(name, value)| Some(format!(" {name} {}", value?))).collect()
+}
+
+fn completed(words: &str, options: &str) -> String {
+    let is_offline =
+        OFFLINE.iter().any(|name| format!("{words} ").starts_with(&format!("{name} ")));
+    let is_mention = ["cluster", "cert", "mpirun"].contains(&words);
+    if is_offline || is_mention || words.contains(" --data-dir") || words.contains(" --cluster") {
+        return format!("faasm {words}");
+    }
+    // What follows the program of `mpirun`, or two dashes, is the function's.
+    match words.starts_with("mpirun ") || words.contains(" -- ") {
+        true => format!("faasm{options} {words}"),
+        false => format!("faasm {words}{options}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_are_quoted_and_a_token_is_not_repeated() {
+        let globals = GlobalArgs {
+            data_dir: Some("/my $d's".into()),
+            token: Some("faasm_secret".into()),
+            ..GlobalArgs::default()
+        };
+        let words = shlex::split(&completed("ps", &options(&globals))).unwrap();
+        assert_eq!(words, ["faasm", "ps", "--data-dir", "/my $d's", "--token", "TOKEN"]);
+    }
+
+    #[test]
+    fn options_go_where_they_count() {
+        for (words, expected) in [
+            ("nodes", "faasm nodes --cluster c"),
+            ("node --join", "faasm node --join"),
+            ("ps --data-dir d", "faasm ps --data-dir d"),
+            ("invoke a/b -- x", "faasm --cluster c invoke a/b -- x"),
+        ] {
+            assert_eq!(completed(words, " --cluster c"), expected);
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! The input of a call, from the command line or a file. One that is too large is refused unread.
+
+use std::fs::File;
+use std::io::{self, Read, Seek};
+use std::os::fd::AsFd;
+use std::path::Path;
+
+use super::exit::CliError;
+use super::table::size;
+use crate::blobs::MAX_BLOB;
+use crate::config::units::format_size;
+
+/// The text, or the bytes of the file, where `-` is stdin; nothing without either.
+pub fn named(text: Option<&str>, file: Option<&Path>) -> Result<Vec<u8>, CliError> {
+    match (text, file) {
+        (Some(text), _) => Ok(text.into()),
+        (None, None) => Ok(Vec::new()),
+        (None, Some(path)) if path.as_os_str() == "-" => {
+            stdin().and_then(|stdin| read(&stdin)).map_err(stdin_failed)
+        }
+        (None, Some(path)) => File::open(path)
+            .and_then(|file| read(&file))
+            .map_err(|error| CliError::file(path, &error)),
+    }
+}
+
+/// Stdin without a buffer.
+pub fn stdin() -> io::Result<File> {
+    io::stdin().as_fd().try_clone_to_owned().map(File::from)
+}
+
+/// An error of reading stdin.
+pub fn stdin_failed(error: io::Error) -> CliError {
+    CliError::local(format!("stdin: {error}"))
+}
+
+/// Reads a file from its position to its end.
+pub fn read(mut file: &File) -> io::Result<Vec<u8>> {
+    // A pipe has neither a length nor a position.
+    let length = file.metadata()?.len().saturating_sub(file.stream_position().unwrap_or(0));
+    match length > MAX_BLOB {
+        true => Err(too_large(&size(length))),
+        false => read_stream(file),
+    }
+}
+
+/// Reads what has no length that is known before.
+pub fn read_stream(from: impl Read) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    from.take(MAX_BLOB + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_BLOB { Err(too_large("this")) } else { Ok(bytes) }
+}
+
+fn too_large(what: &str) -> io::Error {
+    io::Error::other(format!(
+        "{what} is more than the {} that an input may have; functions read larger data from files: \
+         `faasm files put FILE USER/PATH`",
+        format_size(MAX_BLOB)
+    ))
+}

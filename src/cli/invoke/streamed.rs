@@ -1,0 +1,66 @@
+//! A call whose prints are shown on stderr while it runs.
+
+use std::io::{self, IsTerminal};
+
+use crate::api::calls::{CallView, ErrorView};
+use crate::cli::client::{ClientRequest, ClusterClient};
+use crate::cli::exit::{CliError, ExitCodes};
+use crate::cli::follow::{self, PrintEnd};
+use crate::cli::out;
+use crate::cli::table::{micros, or_dash};
+
+/// Makes the call that `request` asks for with `?stream`; prints its output and returns its result.
+pub fn call(client: &ClusterClient, request: ClientRequest<'_>) -> Result<u8, CliError> {
+    let opened = client.open(request)?;
+    let call = opened.call()?;
+    let mut waiting = Some(follow::waiting(client, &call));
+    let mut last_printed = None;
+    let end = follow::print(opened.body, |piece| {
+        if waiting.take().is_some() {
+            out::note(format_args!("faasm: call {call}"));
+        }
+        last_printed = piece.last().copied();
+        out::stderr(piece);
+        Ok(true)
+    })?;
+    drop(waiting);
+    if last_printed.is_some_and(|byte| byte != b'\n') {
+        out::stderr(b"\n");
+    }
+    let record = follow::ended(client, &call);
+    let has_result = record.as_ref().is_ok_and(|record| record.result.is_some());
+    if end == PrintEnd::Broken && !has_result {
+        let message =
+            format!("the node stopped answering during the call: see `faasm status {call}`");
+        return Err(CliError::new(ExitCodes::Unreachable, message));
+    }
+    let record = record?;
+    let result = result(&record)?;
+    let output = match record.output_bytes {
+        0 => Vec::new(),
+        _ => client.ask(ClientRequest::get(&format!("/v1/calls/{call}/output")))?.body,
+    };
+    // A silent function stays silent in a script: cron mails whatever is on stderr.
+    if last_printed.is_some() || io::stderr().is_terminal() {
+        out::note(format_args!(
+            "faasm: returned {result} on {} after {}; see `faasm status {call}` and `faasm logs {call}`",
+            or_dash(record.node.as_ref()),
+            micros(record.times.ended_us.saturating_sub(record.times.started_us))
+        ));
+    }
+    out::bytes(&output)?;
+    out::end_line();
+    Ok(result)
+}
+
+fn result(record: &CallView) -> Result<u8, CliError> {
+    let call = record.call.clone();
+    match (record.result, record.error.clone()) {
+        (Some(result), _) => Ok(result),
+        (None, Some(error)) => Err(CliError::answered(&ErrorView { call: Some(call), ..error })),
+        (None, None) => {
+            let message = format!("call {call} has not ended: see `faasm status {call}`");
+            Err(CliError::new(ExitCodes::TimedOut, message))
+        }
+    }
+}

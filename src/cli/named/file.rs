@@ -1,0 +1,176 @@
+//! `~/.config/faasm/config.toml`. People edit it too, so a change keeps their comments.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use crate::cli::exit::{CliError, ExitCodes};
+use crate::cli::{hint, secret};
+use crate::config::text;
+
+/// The default cluster on this machine, unless the file gives this name to another one.
+const LOCAL: &str = "local";
+/// Largest file, in bytes.
+const MAX_FILE: u64 = 1 << 20;
+
+/// How to reach a cluster: by `url` or by `data_dir`.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NamedCluster {
+    #[serde(alias = "cluster")]
+    pub url: Option<String>,
+    #[serde(alias = "data-dir")]
+    pub data_dir: Option<PathBuf>,
+    pub ca: Option<PathBuf>,
+    pub token: Option<String>,
+    #[serde(alias = "token-file")]
+    pub token_file: Option<PathBuf>,
+}
+
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct NamedClusters {
+    current: Option<String>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    clusters: BTreeMap<String, NamedCluster>,
+}
+
+/// The file: what it means, and its lines, which are changed in step.
+pub struct ClustersFile {
+    path: PathBuf,
+    lines: Vec<String>,
+    named: NamedClusters,
+}
+
+impl ClustersFile {
+    /// Reads the file; a missing one is empty.
+    pub fn load() -> Result<Self, CliError> {
+        let folder = std::env::var_os("XDG_CONFIG_HOME").map(PathBuf::from);
+        let folder = folder.filter(|path| path.is_absolute()).unwrap_or(home().join(".config"));
+        let path = folder.join("faasm/config.toml");
+        let text = match text::read(&path, MAX_FILE) {
+            Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+            text => text.map_err(|error| CliError::file(&path, &error))?,
+        };
+        // The parser's own message quotes the line, which may hold a token.
+        let named = toml::from_str(&text).map_err(|error| {
+            let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+            let line = before.matches('\n').count() + 1;
+            CliError::local(format!("{}, line {line}: {}", path.display(), error.message()))
+        })?;
+        Ok(Self { path, lines: text.lines().map(str::to_owned).collect(), named })
+    }
+
+    /// The name of the cluster in use.
+    pub fn current(&self) -> &str {
+        self.named.current.as_deref().unwrap_or(LOCAL)
+    }
+
+    /// All names.
+    pub fn names(&self) -> BTreeSet<&str> {
+        self.named.clusters.keys().map(String::as_str).chain([LOCAL]).collect()
+    }
+
+    /// A name with the capitals that it has in the file.
+    pub fn spelling(&self, name: &str) -> String {
+        let names = self.names();
+        let known = names.get(name).or(names.iter().find(|known| known.eq_ignore_ascii_case(name)));
+        known.map_or(name, |known| known).to_owned()
+    }
+
+    /// The cluster of this name.
+    pub fn get(&self, name: &str) -> Result<NamedCluster, CliError> {
+        let path = self.path.display();
+        let message = match self.named.clusters.get(&self.spelling(name)) {
+            Some(named) if named.url.is_some() != named.data_dir.is_some() => {
+                return Ok(named.clone());
+            }
+            None if name.eq_ignore_ascii_case(LOCAL) => return Ok(NamedCluster::default()),
+            Some(_) => format!("{path}: [clusters.{name}] needs either `url` or `data_dir`"),
+            None => format!(
+                "no cluster is named {name} in {path}, only {}; add it with `faasm use {} --cluster \
+                 http://HOST:PORT`",
+                Vec::from_iter(self.names()).join(", "),
+                hint::quote(name)
+            ),
+        };
+        Err(CliError::new(ExitCodes::Usage, message))
+    }
+
+    /// Where a path in the file leads: from `~`, or from the file's folder.
+    pub fn path_to(&self, path: &Path) -> PathBuf {
+        match path.strip_prefix("~") {
+            Ok(rest) => home().join(rest),
+            Err(_) => self.path.with_file_name("").join(path),
+        }
+    }
+
+    /// Gives a cluster this name, and makes it the one in use.
+    pub fn choose(&mut self, name: &str, cluster: NamedCluster) -> Result<(), CliError> {
+        if self.get(name).ok().as_ref() != Some(&cluster) {
+            self.drop_table(name);
+            let added = NamedClusters { current: None, clusters: [(name.into(), cluster)].into() };
+            if self.lines.last().is_none_or(|line| !line.is_empty()) {
+                self.lines.push(String::new());
+            }
+            self.lines.extend(as_toml(&added)?.lines().map(str::to_owned));
+            self.named.clusters.extend(added.clusters);
+        }
+        self.set_current(name);
+        self.get(name).map(drop)
+    }
+
+    /// Forgets a name. If it was in use, the local cluster is now.
+    pub fn remove(&mut self, name: &str) -> Result<(), CliError> {
+        if self.spelling(self.current()) == name {
+            self.set_current(LOCAL);
+        }
+        self.drop_table(name);
+        match self.named.clusters.remove(name) {
+            Some(_) => Ok(()),
+            None => Err(CliError::new(ExitCodes::Usage, format!("no cluster is saved as {name}"))),
+        }
+    }
+
+    /// Writes the file for its owner alone. If its layout is one that changes of lines get wrong, such
+    /// as inline tables, it is written afresh.
+    pub fn save(&self) -> Result<(), CliError> {
+        let edited = self.lines.join("\n");
+        let is_right = toml::from_str(&edited).is_ok_and(|read: NamedClusters| read == self.named);
+        let text = if is_right { edited } else { as_toml(&self.named)? };
+        let folder = self.path.with_file_name("");
+        std::fs::create_dir_all(&folder).map_err(|error| CliError::file(&folder, &error))?;
+        // A link into a folder of dotfiles stays one.
+        secret::write(&self.path.canonicalize().unwrap_or(self.path.clone()), text.trim_end())
+    }
+
+    fn set_current(&mut self, name: &str) {
+        let setting = format!("current = {}", toml::Value::from(name));
+        match self.lines.iter_mut().find(|line| line.trim_start().starts_with("current")) {
+            Some(line) => *line = line.replacen(text::uncommented(line), &setting, 1),
+            None => self.lines.insert(0, setting),
+        }
+        self.named.current = Some(name.to_owned());
+    }
+
+    fn drop_table(&mut self, name: &str) {
+        let mut is_inside = false;
+        self.lines.retain(|line| {
+            let line = text::uncommented(line);
+            if line.starts_with('[') {
+                is_inside = line.replace(['"', '\'', ' '], "") == format!("[clusters.{name}]");
+            }
+            !is_inside || line.is_empty()
+        });
+    }
+}
+
+fn as_toml(named: &NamedClusters) -> Result<String, CliError> {
+    toml::to_string(named).map_err(|error| CliError::local(error.to_string()))
+}
+
+fn home() -> PathBuf {
+    std::env::home_dir().unwrap_or_else(|| "/".into())
+}

@@ -1,0 +1,161 @@
+//! Clusters by name: `faasm use`, and which cluster a command goes to.
+//!
+//! Precedence: options, environment, the cluster in use, the local one.
+
+mod file;
+
+use std::path::{self, Path};
+
+use clap::Args;
+use serde::Serialize;
+
+use self::file::{ClustersFile, NamedCluster};
+use super::address::{base_url, variable};
+use super::credentials::ClientCredentials;
+use super::exit::{CliError, ExitCodes};
+use super::table::TextTable;
+use super::{GlobalArgs, out, token};
+use crate::id::Name;
+
+/// Arguments of `faasm use`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  faasm use prod --cluster https://10.0.0.1:7001 --ca ca.pem --token alice.token
+  faasm use test --data-dir /tmp/test
+  faasm use prod
+  faasm use local
+  faasm use
+
+With --cluster, --data-dir, --token or --ca the name is saved or changed first, in
+~/.config/faasm/config.toml. For one command, --cluster NAME picks another cluster.")]
+pub struct UseArgs {
+    /// The cluster for later commands; `local` is the default one on this machine. Without a name all
+    /// are listed.
+    #[arg(value_parser = Name::new)]
+    name: Option<Name>,
+    /// Forget the name; the cluster itself is not touched.
+    #[arg(long, requires = "name")]
+    remove: bool,
+}
+
+#[derive(Serialize)]
+struct NamedView<'a> {
+    name: &'a str,
+    current: bool,
+    place: String,
+}
+
+/// Whether an option, the environment or `faasm use` names a cluster.
+pub fn is_named(globals: &GlobalArgs) -> Result<bool, CliError> {
+    let named = resolve(globals)?;
+    Ok(named.cluster.is_some() || named.data_dir.is_some() || variable("FAASM_DATA_DIR").is_some())
+}
+
+/// The options, completed from the environment and the file: `cluster` is then an address, or none for
+/// a data directory.
+pub fn resolve(globals: &GlobalArgs) -> Result<GlobalArgs, CliError> {
+    let ClientCredentials { token, ca } = ClientCredentials::given(globals);
+    let inherited = variable("FAASM_CLUSTER");
+    let cluster =
+        globals.cluster.clone().or(inherited.clone().filter(|_| globals.data_dir.is_none()));
+    let mut given = GlobalArgs { cluster, token, ca, ..globals.clone() };
+    let is_direct = match &given.cluster {
+        Some(cluster) => Name::new(cluster).is_err(),
+        None => given.data_dir.is_some() || variable("FAASM_DATA_DIR").is_some(),
+    };
+    if is_direct {
+        return Ok(given);
+    }
+    // The environment's token belongs to the cluster that the environment names.
+    if inherited.is_some() && inherited != given.cluster {
+        given = globals.clone();
+    }
+    let file = ClustersFile::load()?;
+    let named = file.get(given.cluster.as_deref().unwrap_or(file.current()))?;
+    let token = match (given.token.or(named.token), named.token_file) {
+        (None, Some(path)) => Some(token::read(&file.path_to(&path))?),
+        (token, _) => token,
+    };
+    Ok(GlobalArgs {
+        cluster: named.url.as_deref().map(base_url).transpose()?,
+        data_dir: named.data_dir.map(|path| file.path_to(&path)),
+        ca: given.ca.or(named.ca.map(|path| file.path_to(&path))),
+        token,
+        json: globals.json,
+    })
+}
+
+/// Lists, saves, chooses or forgets a name.
+pub fn run(globals: &GlobalArgs, args: &UseArgs) -> Result<(), CliError> {
+    let mut file = ClustersFile::load()?;
+    if let Some(name) = &args.name {
+        let name = file.spelling(name.as_str());
+        if args.remove {
+            file.remove(&name)?;
+        } else {
+            let cluster = changed(globals, file.get(&name))?;
+            file.choose(&name, cluster)?;
+        }
+        file.save()?;
+    }
+    for name in ["FAASM_CLUSTER", "FAASM_DATA_DIR", "FAASM_TOKEN", "FAASM_CA"] {
+        if variable(name).is_some() {
+            out::note(format_args!(
+                "faasm: warning: {name} is set and overrides this: `unset {name}`"
+            ));
+        }
+    }
+    list(globals, &file)
+}
+
+/// A cluster with what was typed. One at another place does not inherit the token.
+fn changed(
+    globals: &GlobalArgs,
+    before: Result<NamedCluster, CliError>,
+) -> Result<NamedCluster, CliError> {
+    let absolute = |path: &Path| path::absolute(path).map_err(|error| CliError::file(path, &error));
+    let url = globals.cluster.as_deref().map(base_url).transpose()?;
+    let data_dir = globals.data_dir.as_deref().map(absolute).transpose()?;
+    let mut cluster = match (before, &url, &data_dir) {
+        (_, Some(_), Some(_)) => {
+            return Err(CliError::new(ExitCodes::Usage, "give --cluster or --data-dir, not both"));
+        }
+        (before, None, None) => before?,
+        (Ok(before), ..) if before.url == url && before.data_dir == data_dir => before,
+        _ => NamedCluster { url, data_dir, ..NamedCluster::default() },
+    };
+    let token = globals.token.as_deref().map(token::resolve).transpose()?;
+    let typed = ClientCredentials { token, ca: globals.ca.as_deref().map(absolute).transpose()? };
+    typed.tls()?;
+    cluster.url.iter().try_for_each(|url| typed.check(url))?;
+    if typed.token.is_some() {
+        cluster.token = typed.token;
+        cluster.token_file = None;
+    }
+    cluster.ca = typed.ca.or(cluster.ca);
+    Ok(cluster)
+}
+
+fn list(globals: &GlobalArgs, file: &ClustersFile) -> Result<(), CliError> {
+    let current = file.spelling(file.current());
+    let mut views = Vec::new();
+    for name in file.names() {
+        let NamedCluster { url, data_dir, .. } = file.get(name)?;
+        let place = url.or(data_dir.map(|path| path.display().to_string()));
+        let place = place.unwrap_or_else(|| "~/.local/share/faasm".to_owned());
+        views.push(NamedView { name, current: name == current, place });
+    }
+    if globals.json {
+        return out::json(&views);
+    }
+    let mut table = TextTable::new(&["IN USE", "NAME", "CLUSTER"]);
+    for view in views {
+        table.row([
+            if view.current { "*" } else { "" }.to_owned(),
+            view.name.to_owned(),
+            view.place,
+        ]);
+    }
+    out::line(table)
+}

@@ -1,0 +1,179 @@
+//! What a command is busy with, once that takes longer than people like to wait. It is drawn on stderr
+//! if that is a terminal, and leaves nothing behind.
+
+use std::io::{self, Read};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
+use parking_lot::Mutex;
+
+/// Nothing is shown before; also the time between two looks at what is watched.
+const DELAY: Duration = Duration::from_secs(1);
+/// Between two pictures.
+const FRAME: Duration = Duration::from_millis(100);
+
+const STEP: &str = "{spinner:.cyan} {elapsed:.dim} {wide_msg}";
+const STREAM: &str = "{spinner:.cyan} {elapsed:.dim} {msg} {bytes}, {bytes_per_sec}";
+const TRANSFER: &str =
+    "{spinner:.cyan} {msg} {wide_bar:.cyan} {bytes} of {total_bytes}, {eta} left";
+
+static SCREEN: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
+/// Held while a bar comes or goes, so that none appears after its end.
+static CHANGING: Mutex<()> = Mutex::new(());
+/// Whether the cursor is behind text, which a bar would overwrite.
+static MID_LINE: AtomicBool = AtomicBool::new(false);
+static UNDER_WAY: AtomicUsize = AtomicUsize::new(0);
+
+/// Something under way, until the last clone is dropped.
+#[derive(Debug, Clone)]
+pub struct Progress(Arc<ProgressLine>);
+
+#[derive(Debug)]
+struct ProgressLine {
+    bar: ProgressBar,
+    /// Dropping it wakes the thread that waits to show the bar.
+    _alive: SyncSender<()>,
+}
+
+impl Progress {
+    /// A step of unknown length.
+    pub fn step(text: impl Into<String>) -> Self {
+        Self::start(text.into(), STEP, || None)
+    }
+
+    /// A step whose text `look` may replace. It is called once a second on another thread, and only
+    /// while the step is shown.
+    pub fn watched(text: String, look: impl Fn() -> Option<String> + Send + 'static) -> Self {
+        Self::start(text, STEP, look)
+    }
+
+    /// A transfer of `total` bytes; 0 if their number is unknown.
+    pub fn bytes(text: impl Into<String>, total: u64) -> Self {
+        let progress = Self::start(text.into(), if total > 0 { TRANSFER } else { STREAM }, || None);
+        progress.0.bar.set_length(total);
+        progress
+    }
+
+    fn start(
+        text: String,
+        template: &str,
+        look: impl Fn() -> Option<String> + Send + 'static,
+    ) -> Self {
+        let bar = ProgressBar::hidden().with_message(printable(&text));
+        if let Ok(style) = ProgressStyle::with_template(template) {
+            bar.set_style(style);
+        }
+        let (alive, ended) = mpsc::sync_channel(0);
+        // People wait for the main thread; the others work beside what it prints.
+        if !SCREEN.is_hidden() && std::thread::current().name() == Some("main") {
+            let bar = bar.clone();
+            std::thread::spawn(move || show(&bar, &ended, look));
+        }
+        UNDER_WAY.fetch_add(1, Ordering::Relaxed);
+        Self(Arc::new(ProgressLine { bar, _alive: alive }))
+    }
+
+    /// Replaces the text.
+    pub fn say(&self, text: impl AsRef<str>) {
+        self.0.bar.set_message(printable(text.as_ref()));
+    }
+
+    /// Counts bytes as done.
+    pub fn advance(&self, bytes: u64) {
+        self.0.bar.inc(bytes);
+    }
+
+    /// A reader whose bytes count as done.
+    pub fn reader<R: Read>(&self, from: R) -> CountedReader<R> {
+        CountedReader { from, progress: self.clone() }
+    }
+}
+
+impl Drop for ProgressLine {
+    fn drop(&mut self) {
+        let _changing = CHANGING.lock();
+        self.bar.finish_and_clear();
+        SCREEN.remove(&self.bar);
+        UNDER_WAY.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+fn show(bar: &ProgressBar, ended: &Receiver<()>, look: impl Fn() -> Option<String>) {
+    while ended.recv_timeout(DELAY) == Err(RecvTimeoutError::Timeout) {
+        let changing = CHANGING.lock();
+        if bar.is_hidden() && !bar.is_finished() && !MID_LINE.load(Ordering::Relaxed) {
+            SCREEN.add(bar.clone()).enable_steady_tick(FRAME);
+        }
+        drop(changing);
+        if let Some(text) = look() {
+            bar.set_message(printable(&text));
+        }
+    }
+}
+
+fn printable(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}
+
+/// Whether nothing is under way that says what the command waits for.
+pub fn is_idle() -> bool {
+    UNDER_WAY.load(Ordering::Relaxed) == 0
+}
+
+/// Shows no progress from now on.
+pub fn silence() {
+    SCREEN.set_draw_target(ProgressDrawTarget::hidden());
+}
+
+/// Takes the bars away while `write` puts `bytes` on the terminal.
+pub fn make_way<T>(bytes: &[u8], write: impl FnOnce() -> T) -> T {
+    if let Some(last) = bytes.last() {
+        MID_LINE.store(*last != b'\n', Ordering::Relaxed);
+    }
+    if is_idle() { write() } else { SCREEN.suspend(write) }
+}
+
+/// Whether the last line on the terminal lacks its end.
+pub fn is_mid_line() -> bool {
+    MID_LINE.load(Ordering::Relaxed)
+}
+
+/// A reader that advances a [`Progress`], and keeps it on the screen.
+pub struct CountedReader<R> {
+    from: R,
+    progress: Progress,
+}
+
+impl<R: Read> Read for CountedReader<R> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.from.read(into).inspect(|count| self.progress.advance(*count as u64))
+    }
+}
+
+/// A transfer of many files.
+pub struct FilesProgress {
+    /// Of their bytes.
+    pub bytes: Progress,
+    done: AtomicU64,
+    files: u64,
+}
+
+impl FilesProgress {
+    /// Of so many files with so many bytes in all.
+    pub fn of(files: u64, bytes: u64) -> Self {
+        let bytes = Progress::bytes(format!("0 of {files} files"), bytes);
+        Self { bytes, done: AtomicU64::new(0), files }
+    }
+
+    /// Counts files and bytes as done.
+    pub fn more(&self, files: u64, bytes: u64) {
+        self.bytes.advance(bytes);
+        if files > 0 {
+            let done = self.done.fetch_add(files, Ordering::Relaxed) + files;
+            self.bytes.say(format!("{done} of {} files", self.files));
+        }
+    }
+}

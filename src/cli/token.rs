@@ -1,0 +1,70 @@
+//! Tokens as people paste and save them.
+
+use std::path::Path;
+
+use super::exit::{CliError, ExitCodes};
+use crate::config::text;
+use crate::wire::token::PREFIX;
+
+/// Largest file with a token, in bytes.
+const MAX_FILE: u64 = 64 << 10;
+
+/// The token that `given` is, or that is in the file which it names. An error never repeats a token.
+pub fn resolve(given: &str) -> Result<String, CliError> {
+    let path = Path::new(given);
+    let is_path = ["/", "./", "../"].iter().any(|start| given.starts_with(start));
+    if is_path || given.ends_with(".token") || path.is_file() {
+        return read(path);
+    }
+    find(given).map_err(|why| CliError::new(ExitCodes::Usage, format!("invalid token: {why}")))
+}
+
+/// The token in a file.
+pub fn read(path: &Path) -> Result<String, CliError> {
+    let text = text::read(path, MAX_FILE).map_err(|error| CliError::file(path, &error))?;
+    find(&text).map_err(|why| CliError::local(format!("{}: {why}", path.display())))
+}
+
+/// Finds a token among quotes, comments, `Bearer` and `FAASM_TOKEN=`.
+fn find(text: &str) -> Result<String, &'static str> {
+    let text = text.lines().map(text::uncommented).collect::<Vec<_>>().join(" ");
+    let lower = text.to_ascii_lowercase();
+    let words = lower.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    let mut tokens: Vec<&str> = words.filter(|word| is_drawn(word)).collect();
+    tokens.dedup();
+    match (&tokens[..], text.trim()) {
+        ([token], _) => Ok((*token).to_owned()),
+        ([_, _, ..], _) => Err("there is more than one token in it"),
+        (_, "") => Err("it is empty"),
+        // A cluster file may have the hash of any word.
+        (_, own) if own.bytes().all(|byte| byte.is_ascii_graphic()) => Ok(own.to_owned()),
+        _ => Err("expected one word that begins with faasm_"),
+    }
+}
+
+/// Whether a word has the form of the tokens that a cluster draws, for users or for nodes that join.
+fn is_drawn(word: &str) -> bool {
+    let Some(rest) = word.strip_prefix(PREFIX) else { return false };
+    let digits = rest.strip_prefix("join_").unwrap_or(rest);
+    digits.len() >= 32 && digits.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'_')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::token::draw;
+
+    #[test]
+    fn a_token_is_found_in_what_surrounds_it() {
+        let token = draw();
+        for form in ["\u{feff}%\r", " “%” ", "Bearer %", "FAASM_CA=x FAASM_TOKEN='%'", "% # mine"]
+        {
+            let text = format!("# was {}\n{}", draw(), form.replace('%', &token));
+            assert_eq!(find(&text).as_ref(), Ok(&token), "{form}");
+        }
+        assert_eq!(find(&token.to_uppercase()).as_ref(), Ok(&token));
+        assert_eq!(find("Hand+Made=\n").unwrap(), "Hand+Made=");
+        assert!(find(&format!("{token}\n{}", draw())).unwrap_err().contains("more than one"));
+        assert!(find("# none\n").unwrap_err().contains("empty"));
+    }
+}

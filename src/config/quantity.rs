@@ -1,0 +1,91 @@
+//! Sizes and times in TOML, for `#[serde(with = "…")]`: text with a unit, or a plain number of bytes
+//! or milliseconds. Types instead of modules, because `schemars` looks for a schema under that name.
+
+use std::fmt;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::de::{Error, Visitor};
+use serde::{Deserializer, Serializer};
+
+use super::units::{UnitError, format_millis, format_size, parse_duration, parse_size};
+
+/// A number of bytes.
+#[derive(JsonSchema)]
+pub struct SizeSetting;
+
+impl SizeSetting {
+    pub fn serialize<T, S>(bytes: &T, to: S) -> Result<S::Ok, S::Error>
+    where
+        T: Copy + TryInto<u64>,
+        S: Serializer,
+    {
+        to.serialize_str(&format_size((*bytes).try_into().unwrap_or(u64::MAX)))
+    }
+
+    pub fn deserialize<'de, T: TryFrom<u64>, D: Deserializer<'de>>(from: D) -> Result<T, D::Error> {
+        let expected = "a size, as in \"64MiB\", or a whole number of bytes";
+        let bytes = from.deserialize_any(QuantityVisitor { expected, parse: parse_size })?;
+        T::try_from(bytes).map_err(|_| Error::custom("the size is too large"))
+    }
+}
+
+/// A number of milliseconds.
+#[derive(JsonSchema)]
+pub struct MillisSetting;
+
+impl MillisSetting {
+    pub fn serialize<S: Serializer>(millis: &u64, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(&format_millis(*millis))
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
+        from.deserialize_any(QuantityVisitor {
+            expected: "a duration, as in \"1.5s\", or a whole number of milliseconds",
+            parse: |text| parse_duration(text).map(millis),
+        })
+    }
+}
+
+/// A [`Duration`] of whole milliseconds.
+#[derive(JsonSchema)]
+pub struct TimeSetting;
+
+impl TimeSetting {
+    pub fn serialize<S: Serializer>(time: &Duration, to: S) -> Result<S::Ok, S::Error> {
+        MillisSetting::serialize(&millis(*time), to)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
+        MillisSetting::deserialize(from).map(Duration::from_millis)
+    }
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
+}
+
+struct QuantityVisitor {
+    expected: &'static str,
+    parse: fn(&str) -> Result<u64, UnitError>,
+}
+
+impl Visitor<'_> for QuantityVisitor {
+    type Value = u64;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.expected)
+    }
+
+    fn visit_u64<E: Error>(self, number: u64) -> Result<u64, E> {
+        Ok(number)
+    }
+
+    fn visit_i64<E: Error>(self, number: i64) -> Result<u64, E> {
+        u64::try_from(number).map_err(|_| E::custom(format!("{number} is negative")))
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<u64, E> {
+        (self.parse)(text).map_err(E::custom)
+    }
+}

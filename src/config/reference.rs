@@ -1,0 +1,44 @@
+//! All settings with their defaults and meanings, taken from the fields of [`NodeOptions`] and their
+//! comments: what `faasm settings` prints and `docs/settings.md` lists.
+
+use schemars::generate::SchemaSettings;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::NodeOptions;
+
+/// One key of an options file.
+#[derive(Debug, Serialize)]
+pub struct SettingReference {
+    /// With its tables, as in `files.s3.bucket`.
+    pub key: String,
+    /// Its value where a file does not name it, if it has one.
+    pub default: Option<Value>,
+    /// What it does, on one line.
+    pub meaning: String,
+}
+
+/// All settings, ordered by key.
+pub fn settings() -> Vec<SettingReference> {
+    let inlined = SchemaSettings::default().with(|settings| settings.inline_subschemas = true);
+    let schema = inlined.into_generator().into_root_schema_for::<NodeOptions>();
+    let mut found = below("", schema.as_value());
+    found.sort_by(|a, b| a.key.cmp(&b.key));
+    found
+}
+
+fn below(prefix: &str, table: &Value) -> Vec<SettingReference> {
+    let mut found = Vec::new();
+    for (name, field) in table["properties"].as_object().into_iter().flatten() {
+        if field["properties"].is_object() {
+            found.extend(below(&format!("{prefix}{name}."), field));
+            continue;
+        }
+        found.push(SettingReference {
+            key: format!("{prefix}{name}"),
+            default: field.get("default").filter(|value| !value.is_null()).cloned(),
+            meaning: field["description"].as_str().unwrap_or_default().replace('\n', " "),
+        });
+    }
+    found
+}

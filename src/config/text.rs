@@ -1,0 +1,95 @@
+//! Text files as editors, Windows and PowerShell save them. Every file that a person writes for faasm
+//! is read here.
+
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
+use std::path::Path;
+
+use super::units::format_size;
+
+const BOM: char = '\u{feff}';
+/// Ctrl-Z, with which `copy` on Windows ends a file.
+const END_OF_FILE: char = '\u{1a}';
+
+/// Reads a file or a pipe of at most `limit` bytes, in UTF-8, UTF-16 or UTF-32. The text has no byte
+/// order marks, and its lines end with `\n`.
+pub fn read(path: &Path, limit: u64) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(limit.saturating_add(1)).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > limit {
+        let why = format!("larger than the {} that such a file may have", format_size(limit));
+        return Err(io::Error::new(ErrorKind::FileTooLarge, why));
+    }
+    decode(&bytes).map_err(|why| io::Error::new(ErrorKind::InvalidData, why))
+}
+
+/// A line without its comment, which begins with a `#` at the start of a word.
+pub fn uncommented(line: &str) -> &str {
+    let mut before = line.match_indices('#').map(|(at, _)| &line[..at]);
+    before
+        .find(|text| text.is_empty() || text.ends_with(char::is_whitespace))
+        .unwrap_or(line)
+        .trim()
+}
+
+fn decode(bytes: &[u8]) -> Result<String, String> {
+    // Without a mark, the zero bytes of the first character tell: these files begin with ASCII.
+    let text = match bytes {
+        [0xff, 0xfe, 0, 0, ..] | [1..=127, 0, 0, 0, ..] => utf32(bytes, u32::from_le_bytes),
+        [0, 0, 0xfe, 0xff, ..] | [0, 0, 0, 1..=127, ..] => utf32(bytes, u32::from_be_bytes),
+        [0xff, 0xfe, ..] | [1..=127, 0, ..] => utf16(bytes, u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, 1..=127, ..] => utf16(bytes, u16::from_be_bytes),
+        _ => Some(String::from_utf8_lossy(bytes).into_owned()),
+    };
+    let text = text.filter(|text| !text.contains('\0'));
+    let text = text.ok_or("this is not text, or it mixes encodings: save it as UTF-8 text")?;
+    // Files that were joined have marks in their middle.
+    let text = text.trim_end_matches(END_OF_FILE).replace(BOM, "");
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    // A code page cannot be guessed, but in a comment it does not matter.
+    match text.lines().position(|line| uncommented(line).contains(char::REPLACEMENT_CHARACTER)) {
+        Some(at) => Err(format!("line {} is not UTF-8: save the file as UTF-8", at + 1)),
+        None => Ok(text),
+    }
+}
+
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
+    let (units, []) = bytes.as_chunks() else { return None };
+    char::decode_utf16(units.iter().copied().map(unit)).map(Result::ok).collect()
+}
+
+fn utf32(bytes: &[u8], unit: fn([u8; 4]) -> u32) -> Option<String> {
+    let (units, []) = bytes.as_chunks() else { return None };
+    units.iter().copied().map(unit).map(char::from_u32).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_encodings_and_line_ends_give_the_same_text() {
+        for saved in ["a=ä\nb=😀\n", "\u{feff}a=ä\r\nb=😀\r\n", "a=ä\r\u{feff}b=😀\r\u{1a}"]
+        {
+            let encoded: [Vec<u8>; 5] = [
+                saved.into(),
+                saved.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+                saved.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+                saved.chars().map(u32::from).flat_map(u32::to_le_bytes).collect(),
+                saved.chars().map(u32::from).flat_map(u32::to_be_bytes).collect(),
+            ];
+            for bytes in encoded {
+                assert_eq!(decode(&bytes).unwrap(), "a=ä\nb=😀\n", "{bytes:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn what_cannot_be_decoded_is_refused_unless_it_is_a_comment() {
+        assert_eq!(uncommented(&decode(b"n1 # gro\xdf").unwrap()), "n1");
+        assert!(decode(b"a=1\nb=#gro\xdf").unwrap_err().contains("line 2"));
+        assert!(decode(b"\xff\xfea\0b").unwrap_err().contains("not text"));
+        assert!(decode(b"a=1\nb\0=\0").unwrap_err().contains("mixes"));
+        assert_eq!(read(Path::new("/dev/zero"), 64).unwrap_err().kind(), ErrorKind::FileTooLarge);
+    }
+}

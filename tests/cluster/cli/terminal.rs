@@ -1,0 +1,59 @@
+//! The command line in pipes, in scripts and on a terminal.
+
+use std::process::Stdio;
+
+use super::{CLUSTER, err, out, shell};
+
+/// What a command line writes on a terminal.
+fn on_terminal(line: &str) -> String {
+    let line = shlex::try_quote(line).expect("no NUL");
+    out(&shell(&format!("unset NO_COLOR CLICOLOR; TERM=xterm script -qec {line} /dev/null")))
+}
+
+#[test]
+fn piped_stdin_is_the_input() {
+    for (script, expected) in [
+        ("printf quick | faasm invoke alice/echo", "quick"),
+        ("(sleep 2.5; printf slow) | timeout 60 faasm invoke alice/echo", "slow"),
+        ("f() { faasm invoke alice/echo; :; }; printf wrapped | f", "wrapped"),
+        ("f() { faasm invoke alice/echo; :; }; head -c 3000000 /dev/zero | f | wc -c", "3000000\n"),
+        ("faasm invoke alice/echo < LICENSE | cmp - LICENSE && printf same", "same"),
+        ("printf piped | faasm invoke alice/echo --input typed", "typed"),
+    ] {
+        let output = shell(script);
+        assert_eq!(out(&output), expected, "{script}: {}", err(&output));
+    }
+}
+
+#[test]
+fn the_stdin_of_a_script_neither_hangs_a_call_nor_is_used_up() {
+    let mut command = CLUSTER.command(&["invoke", "alice/echo", "--timeout", "20s"]);
+    let mut child = command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let _open = child.stdin.take();
+    let output = child.wait_with_output().expect("it ends");
+    assert!(output.status.success() && err(&output).contains("no input"), "{}", err(&output));
+
+    let each = "while read -r x; do faasm invoke alice/sleep -- $x; done";
+    assert_eq!(out(&shell(&format!("seq 3 | {each}"))), "123");
+    assert_eq!(out(&shell(&format!("f=$(mktemp); seq 3 >$f; {each} <$f; rm $f"))), "123");
+}
+
+#[test]
+fn prints_come_with_the_id_and_where_the_rest_is() {
+    let output = CLUSTER.faasm(&["invoke", "alice/prints_slowly", "--", "0"]);
+    let said = err(&output);
+    assert_eq!((output.status.code(), out(&output).as_str()), (Some(7), ""), "{said}");
+    let call = said.lines().next().and_then(|line| line.strip_prefix("faasm: call ")).unwrap();
+    assert!(said.contains("\nbefore\nafter\nfaasm: returned 7 on n1"), "{said}");
+    assert!(said.contains(&format!("`faasm logs {call}`")), "{said}");
+}
+
+#[test]
+fn a_terminal_gets_progress_and_colours() {
+    let shown = on_terminal("faasm invoke alice/sleep -- 2500");
+    assert!(shown.contains("running on n1") && shown.ends_with("2500\r\n"), "{shown:?}");
+    assert!(on_terminal("faasm cluster status").contains("\x1b[32mup"));
+    assert!(on_terminal("faasm delete a/b").contains("\x1b[31m"));
+    let plain = on_terminal("export NO_COLOR=1; faasm cluster status; faasm delete a/b");
+    assert!(plain.contains("faasm: error: ") && !plain.contains("\x1b[0m"), "{plain:?}");
+}

@@ -1,0 +1,165 @@
+//! What people type and save is taken, or refused with the cause.
+
+use std::fs;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use faasm::config::NodeOptions;
+
+use super::{CLUSTER, err, fails, json, ok, out, shell};
+use crate::common::guests::guest;
+use crate::common::processes::{PATIENCE, wait_for};
+
+/// A file as PowerShell writes it: UTF-16 with a mark, and CRLF.
+fn from_windows(text: &str) -> tempfile::NamedTempFile {
+    let text = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    fs::write(&file, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).unwrap();
+    file
+}
+
+fn name(file: &tempfile::NamedTempFile) -> &str {
+    file.path().to_str().expect("a path")
+}
+
+#[test]
+fn sizes_and_times_mean_the_same_in_flags_queries_and_files() {
+    let wasm = guest("echo");
+    for (size, time, millis) in [("64m", "1.5s", 1500), ("64MB", "1h30m", 5_400_000)] {
+        let flags = ["--memory", size, "--run-time", time, "--pin", "N1,", "n1"];
+        let typed = json(&[&["upload", "units/x", wasm.to_str().unwrap()][..], &flags].concat());
+        assert_eq!(typed["limits"]["memory"], 64 << 20);
+        assert_eq!(typed["limits"]["run_ms"], millis);
+        let line = format!("PUT /v1/functions/units/y?memory={size}&run_time={time}");
+        let asked: serde_json::Value = CLUSTER.ask(1, &line, &fs::read(&wasm).unwrap()).json();
+        assert_eq!(asked["limits"], typed["limits"]);
+        let file =
+            from_windows(&format!("[calls]\nheld_bytes = '{size}'\nrecord_age = '{time}'\n"));
+        let calls = NodeOptions::load(file.path()).unwrap().calls;
+        assert_eq!((calls.held_bytes, calls.record_age), (64 << 20, Duration::from_millis(millis)));
+    }
+}
+
+#[test]
+fn the_documented_settings_are_those_of_the_code() {
+    let page = include_str!("../../../docs/settings.md");
+    assert!(page.ends_with(&ok(&["settings", "--markdown"])), "run scripts/fix");
+    let printed = ok(&["settings"]);
+    assert!(printed.contains("# net.silence = \"3s\"") && printed.contains("# files.s3.keys_file"));
+    let lines = printed.lines().filter_map(|line| line.strip_prefix("# "));
+    let set: Vec<_> = lines.filter(|line| !line.ends_with('=') && !line.contains(".s3.")).collect();
+    let file = from_windows(&set.join("\n"));
+    assert_eq!(NodeOptions::load(file.path()).unwrap(), NodeOptions::default());
+}
+
+#[test]
+fn a_token_and_an_authority_are_taken_as_windows_saves_them() {
+    let read = |name: &str| fs::read_to_string(CLUSTER.dir().join(name)).unwrap();
+    let token = from_windows(&format!("# ours\n{} # admin\n", read("admin.token").trim()));
+    let ca = from_windows(&read("ca/ca.pem").replace('\n', "\n  "));
+    let url = CLUSTER.base(1).to_uppercase();
+    let me =
+        json(&["user", "whoami", "--cluster", &url, "--token", name(&token), "--ca", name(&ca)]);
+    assert_eq!(me["user"], "admin");
+    fails(&["ps", "--token", "./no.token"], 125, "./no.token");
+    fails(&["ps", "--ca", name(&from_windows(&read("ca/ca.pem")[..99]))], 125, "cut off");
+}
+
+#[test]
+fn hosts_for_ssh_are_taken_as_windows_saves_them() {
+    let file = from_windows("127.0.0.1 SLOTS=4 # big\nme@b, 22, 127.0.0.2\n127.0.0.3, 127.0.0.4");
+    let read = shell(&format!(
+        "source scripts/lib.sh; source scripts/hosts.d/hosts-file.sh; file={}; read_hosts
+         echo ${{addresses[*]}} ${{destinations[2]}} ${{ports[*]}}",
+        name(&file)
+    ));
+    assert_eq!(out(&read), "127.0.0.1 127.0.0.2 127.0.0.3 127.0.0.4 me@b 22\n", "{}", err(&read));
+}
+
+#[test]
+fn what_is_too_large_is_refused_by_its_size() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    file.as_file().set_len(20 << 30).expect("a sparse file");
+    for (line, limit) in [
+        ("invoke alice/echo --input-file %", "256MiB"),
+        ("invoke alice/echo < %", "256MiB"),
+        ("mpirun -n 1 --stdin % alice/echo", "256MiB"),
+        ("state put alice/large %", "16GiB"),
+    ] {
+        let said = err(&shell(&format!("faasm {}", line.replace('%', name(&file)))));
+        assert!(said.contains(limit), "{line}: {said}");
+    }
+}
+
+#[test]
+fn a_program_that_is_missing_is_called_a_file() {
+    for (program, code) in [("./nope", 120), ("nope", 120), ("/a/b/c", 120), ("b/x.wasm", 122)] {
+        fails(&["mpirun", "-n", "1", program], code, &format!("there is no file {program}"));
+    }
+    fails(&["mpirun", "-n", "1", "."], 120, "is a folder");
+}
+
+#[test]
+fn hints_can_be_pasted() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let link = dir.path().join("it's my $cluster");
+    std::os::unix::fs::symlink(CLUSTER.dir(), &link).unwrap();
+    // The client writes the first one, a node the second.
+    for (function, shown) in [("alice/trap", "FAASM_EFAILED"), ("alice/none", "alice/echo")] {
+        let said = err(&CLUSTER.faasm(&["invoke", function, "--data-dir", link.to_str().unwrap()]));
+        let hint = said.split('`').find(|text| text.starts_with("faasm ")).expect("a hint");
+        let pasted = shell(&format!("FAASM_DATA_DIR=/nowhere; {hint}"));
+        assert!(out(&pasted).contains(shown), "{hint}: {}", err(&pasted));
+    }
+}
+
+#[test]
+fn the_directory_of_one_node_says_what_it_is() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let dir = dir.path().to_str().expect("a path");
+    // `timeout` ends the node even if this test fails.
+    let mut node = Command::new("timeout");
+    node.args(["60", env!("CARGO_BIN_EXE_faasm"), "node", "--bootstrap", "--data-dir", dir]);
+    node.args(["--http", "127.0.0.1:0", "--quic", "127.0.0.1:0"]).stderr(Stdio::null());
+    let mut node = node.spawn().expect("faasm starts");
+    let cluster = |command| ["cluster", command, "--data-dir", dir];
+    wait_for("it is up", PATIENCE, || {
+        CLUSTER.faasm(&cluster("status")).status.success().then_some(())
+    });
+    fails(&cluster("up"), 125, "It runs as process");
+    let said = fails(&cluster("down"), 125, "that `faasm node` runs");
+    shell(said.split('`').find(|text| text.starts_with("kill ")).expect("how to stop it"));
+    assert!(node.wait().expect("it ends").success());
+    fails(&cluster("status"), 121, &format!("`faasm node --data-dir {dir}` starts it"));
+
+    let whole = CLUSTER.dir().to_str().expect("a path");
+    fails(&["cluster", "down", "--data-dir", &format!("{whole}/n1")], 125, "of a local cluster");
+    fails(&["node", "--data-dir", whole], 120, "a whole cluster");
+}
+
+#[test]
+fn clusters_are_used_by_name() {
+    let home = tempfile::tempdir().expect("a folder");
+    let file = home.path().join(".config/faasm/config.toml");
+    fs::create_dir_all(file.parent().unwrap()).unwrap();
+    fs::copy(from_windows("# mine\n[clusters.Empty]\ndata_dir = '~/none'\n"), &file).unwrap();
+    let faasm = |line: &str| {
+        let home = home.path().display();
+        let output =
+            shell(&format!("unset FAASM_DATA_DIR XDG_CONFIG_HOME; HOME={home} faasm {line}"));
+        out(&output) + &err(&output)
+    };
+    let dir = CLUSTER.dir().display();
+    let listed =
+        faasm(&format!("use prod --cluster {} --token {dir}/admin.token", CLUSTER.base(1)));
+    assert!(listed.contains("*       prod") && !listed.contains("faasm_"), "{listed}");
+    assert_eq!(faasm("invoke alice/echo --input there"), "there");
+    assert!(faasm("ps --cluster empty").contains(&format!("{}/none", home.path().display())));
+    assert!(faasm("use prdo").contains("only Empty, local, prod"));
+    faasm("use empty");
+    assert_eq!(faasm("invoke alice/echo --input named --cluster prod"), "named");
+    assert_eq!(faasm(&format!("invoke alice/echo --input typed --data-dir {dir}")), "typed");
+    faasm("use prod --remove");
+    let expected = "current = \"Empty\"\n# mine\n[clusters.Empty]\ndata_dir = '~/none'\n";
+    assert_eq!(fs::read_to_string(&file).unwrap(), expected);
+}
