@@ -11,6 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 mod load;
+mod monitor;
 pub mod pem;
 mod quantity;
 pub mod reference;
@@ -19,6 +20,7 @@ pub mod text;
 pub mod units;
 
 pub use load::{ConfigError, ConfigProblem, MAX_NODES, read_toml};
+pub use monitor::{MonitorOptions, OtlpEndpoint};
 pub use state::StateOptions;
 
 use self::quantity::{SizeSetting, TimeSetting};
@@ -127,6 +129,8 @@ pub struct NodeOptions {
     pub state: StateOptions,
     /// HTTP.
     pub gateway: GatewayOptions,
+    /// Spans.
+    pub monitor: MonitorOptions,
 }
 
 /// Settings of the connections between nodes.

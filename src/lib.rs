@@ -18,6 +18,7 @@ pub mod gateway;
 pub mod handles;
 pub mod id;
 pub mod instance;
+pub mod monitor;
 pub mod mpi;
 pub mod net;
 pub mod node;

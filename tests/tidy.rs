@@ -50,6 +50,8 @@ const EDGES: &[(&str, &[&str])] = &[
     ("consensus", &["wire", "net"]),
     ("blobs", &["wire", "net"]),
     ("scheduler", &["wire", "net"]),
+    // Spans and usage, for people: `calls` reports to it.
+    ("monitor", &["wire", "net", "scheduler"]),
     // Trees of files over a log that others keep.
     ("files", &["wire"]),
     // What requests about accepted calls mean; others keep their rows.

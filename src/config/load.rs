@@ -169,6 +169,9 @@ impl NodeOptions {
             let why = format!("{percent} is not in 1 to 100");
             return Err(ConfigProblem::new("function.memory_percent", why));
         }
+        if self.monitor.otlp_percent > 100 {
+            return Err(ConfigProblem::new("monitor.otlp_percent", "0 to 100 are allowed"));
+        }
         if let Some(s3) = &self.files.s3 {
             s3.validate()?;
         }

@@ -88,11 +88,13 @@ pub enum ServiceId {
     Shards = 6,
     /// Messages between the ranks of MPI jobs.
     Mpi = 7,
+    /// Questions for people who watch: spans and usage.
+    Monitor = 8,
 }
 
 impl ServiceId {
     /// Every service.
-    pub const ALL: [ServiceId; 7] = [
+    pub const ALL: [ServiceId; 8] = [
         ServiceId::Consensus,
         ServiceId::Calls,
         ServiceId::Blobs,
@@ -100,6 +102,7 @@ impl ServiceId {
         ServiceId::State,
         ServiceId::Shards,
         ServiceId::Mpi,
+        ServiceId::Monitor,
     ];
 
     /// The name in metrics.
@@ -112,6 +115,7 @@ impl ServiceId {
             Self::State => "state",
             Self::Shards => "shards",
             Self::Mpi => "mpi",
+            Self::Monitor => "monitor",
         }
     }
 
@@ -126,7 +130,7 @@ impl ServiceId {
         match self {
             Self::Consensus => 3,
             Self::Calls | Self::Load | Self::Mpi => 2,
-            Self::Blobs | Self::State | Self::Shards => 1,
+            Self::Blobs | Self::State | Self::Shards | Self::Monitor => 1,
         }
     }
 }

@@ -16,6 +16,7 @@ pub mod late;
 pub mod load;
 pub mod locks;
 pub mod members;
+pub mod monitor;
 pub mod mpi;
 pub mod records;
 pub mod replicas;
@@ -33,10 +34,10 @@ use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
 
 /// The oldest protocol version this build speaks.
-pub const PROTOCOL_MIN: u16 = 7;
+pub const PROTOCOL_MIN: u16 = 8;
 /// The newest protocol version this build speaks. Raised with every change of a message: who does
 /// not know it takes it for malformed, where a refused hello says what to do.
-pub const PROTOCOL_MAX: u16 = 7;
+pub const PROTOCOL_MAX: u16 = 8;
 
 /// Largest archive of one message, in bytes; bulk bytes do not count. Checked before allocation.
 pub const MAX_HEAD: usize = 1 << 20;

@@ -1,0 +1,97 @@
+//! Settings of what is kept and exported for people who watch.
+
+use std::str::FromStr;
+
+use reqwest::Url;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::quantity::SizeSetting;
+
+/// Settings of spans.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
+#[serde(default, deny_unknown_fields)]
+pub struct MonitorOptions {
+    /// Memory for the spans of calls that ended on a node; the default holds 80,000.
+    #[serde(with = "SizeSetting")]
+    pub span_bytes: usize,
+    /// The collector of OpenTelemetry that gets the spans, by OTLP over HTTP.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub otlp: Option<OtlpEndpoint>,
+    /// The share of traces that the collector gets, 0 to 100.
+    pub otlp_percent: u8,
+}
+
+impl Default for MonitorOptions {
+    fn default() -> Self {
+        Self { span_bytes: 16 << 20, otlp: None, otlp_percent: 100 }
+    }
+}
+
+/// The URL at which a collector takes traces.
+#[derive(Debug, Clone, Serialize, Deserialize, PartialEq, Eq)]
+#[serde(try_from = "String", into = "String")]
+pub struct OtlpEndpoint(Url);
+
+impl OtlpEndpoint {
+    const PATH: &str = "/v1/traces";
+
+    /// The URL, with the path of traces.
+    pub fn url(&self) -> &Url {
+        &self.0
+    }
+}
+
+impl FromStr for OtlpEndpoint {
+    type Err = String;
+
+    /// Reads a URL with or without the path of traces, or `HOST:PORT`.
+    fn from_str(text: &str) -> Result<Self, String> {
+        let invalid = |why: &str| format!("{why}: expected a URL such as http://localhost:4318");
+        let text = text.trim();
+        let whole = match (text.contains("://"), text.contains(':')) {
+            (true, _) => text.to_owned(),
+            (false, true) => format!("http://{text}"),
+            (false, false) => return Err(invalid("neither a scheme nor a port")),
+        };
+        let mut url = Url::parse(&whole).map_err(|error| invalid(&error.to_string()))?;
+        if !["http", "https"].contains(&url.scheme()) {
+            return Err(invalid("traces are sent by OTLP over HTTP or HTTPS"));
+        }
+        let base = url.path().trim_end_matches('/').trim_end_matches(Self::PATH).to_owned();
+        url.set_path(&(base + Self::PATH));
+        Ok(Self(url))
+    }
+}
+
+impl TryFrom<String> for OtlpEndpoint {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+impl From<OtlpEndpoint> for String {
+    fn from(endpoint: OtlpEndpoint) -> Self {
+        endpoint.0.into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_collector_is_named_in_any_usual_way() {
+        let read = |text: &str| text.parse::<OtlpEndpoint>().map(String::from);
+        for text in ["localhost:4318", " HTTP://Localhost:4318/", "localhost:4318/v1/traces/"] {
+            assert_eq!(read(text).unwrap(), "http://localhost:4318/v1/traces");
+        }
+        assert_eq!(read("https://[::1]/otlp").unwrap(), "https://[::1]/otlp/v1/traces");
+        for text in ["", "localhost", "grpc://localhost:4317", "http://localhost:port"] {
+            assert!(read(text).unwrap_err().contains("expected a URL"), "{text}");
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! The spans of calls that ended on this node, within a limit of bytes.
+//!
+//! Each user has two queues: one for jobs and ranks, one for other calls. The largest queue loses
+//! its oldest spans first, so a flood of calls displaces neither other users' spans nor jobs. Spans
+//! are kept in shared blocks, which readers search without holding the lock.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::otlp::OtlpExporter;
+use super::span::{CallSpan, SpanRole};
+use crate::id::Name;
+
+/// Spans in a block: dropping one takes about a microsecond.
+const BLOCK: usize = 64;
+
+/// Spans in the order of their ends.
+#[derive(Clone, Default)]
+pub(super) struct SpanBlock {
+    pub spans: Vec<CallSpan>,
+    bytes: usize,
+}
+
+#[derive(Default)]
+struct SpanQueue {
+    full: VecDeque<Arc<SpanBlock>>,
+    open: SpanBlock,
+    bytes: usize,
+}
+
+impl SpanQueue {
+    fn push(&mut self, span: CallSpan, bytes: usize) {
+        self.open.spans.push(span);
+        self.open.bytes += bytes;
+        self.bytes += bytes;
+        if self.open.spans.len() == BLOCK {
+            let next = SpanBlock { spans: Vec::with_capacity(BLOCK), bytes: 0 };
+            self.full.push_back(Arc::new(std::mem::replace(&mut self.open, next)));
+        }
+    }
+
+    /// Drops the oldest block; returns its bytes.
+    fn drop_oldest(&mut self) -> usize {
+        let bytes = match self.full.pop_front() {
+            Some(block) => block.bytes,
+            None => std::mem::take(&mut self.open).bytes,
+        };
+        self.bytes -= bytes;
+        bytes
+    }
+}
+
+/// Calls that ended since the node started.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct EndCounts {
+    pub all: u64,
+    pub failed: u64,
+}
+
+#[derive(Default)]
+struct SpanQueues {
+    users: BTreeMap<Name, [SpanQueue; 2]>,
+    bytes: usize,
+    counts: EndCounts,
+}
+
+impl SpanQueues {
+    fn shrink_to(&mut self, limit: usize) {
+        while self.bytes > limit {
+            let largest = self.users.values_mut().flatten().max_by_key(|queue| queue.bytes);
+            let Some(queue) = largest else { return };
+            self.bytes -= queue.drop_oldest();
+            if queue.bytes == 0 {
+                self.users.retain(|_, queues| queues.iter().any(|queue| queue.bytes > 0));
+            }
+        }
+    }
+}
+
+/// Where calls leave their spans when they end.
+pub struct SpanLog {
+    limit: usize,
+    queues: Mutex<SpanQueues>,
+    exporter: Option<OtlpExporter>,
+}
+
+impl SpanLog {
+    /// Keeps at most `limit` bytes, and also passes each span to an exporter.
+    pub fn new(limit: usize, exporter: Option<OtlpExporter>) -> Arc<Self> {
+        Arc::new(Self { limit, queues: Mutex::default(), exporter })
+    }
+
+    /// A call ended here. Callable from any thread; waits for no reader and no collector.
+    pub fn record(&self, span: CallSpan) {
+        if let Some(exporter) = &self.exporter {
+            exporter.offer(&span);
+        }
+        let bytes = span.bytes();
+        let kind = usize::from(!matches!(span.role, SpanRole::Plain));
+        let mut queues = self.queues.lock();
+        queues.counts.all += 1;
+        queues.counts.failed += u64::from(!matches!(span.result, Some(Ok(0))));
+        queues.bytes += bytes;
+        queues.users.entry(span.key.user.clone()).or_default()[kind].push(span, bytes);
+        queues.shrink_to(self.limit);
+    }
+
+    /// What is kept now of one user, or of all.
+    pub(super) fn blocks(&self, user: Option<&str>) -> Vec<Arc<SpanBlock>> {
+        let queues = self.queues.lock();
+        let wanted = |name: &Name| user.is_none_or(|user| user == name.as_str());
+        let users = queues.users.iter().filter(|(name, _)| wanted(name));
+        let mut blocks = Vec::new();
+        for queue in users.flat_map(|(_, queues)| queues) {
+            blocks.extend(queue.full.iter().cloned());
+            blocks.push(Arc::new(queue.open.clone()));
+        }
+        blocks
+    }
+
+    pub(super) fn counts(&self) -> EndCounts {
+        self.queues.lock().counts
+    }
+
+    pub(super) fn exporter(&self) -> Option<&OtlpExporter> {
+        self.exporter.as_ref()
+    }
+}

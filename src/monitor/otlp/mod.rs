@@ -1,0 +1,111 @@
+//! Sends spans to a collector of OpenTelemetry, by OTLP over HTTP in its binary encoding.
+//!
+//! Calls never wait for the collector: spans that find the queue full are dropped and counted.
+
+mod collector;
+mod encode;
+
+use std::time::Duration;
+
+use metrics::Counter;
+use tokio::sync::{mpsc, watch};
+
+use self::collector::OtlpCollector;
+use self::encode::OtlpResource;
+use super::metrics as names;
+use super::span::CallSpan;
+use crate::config::MonitorOptions;
+use crate::id::NodeId;
+
+/// Spans that may wait: about a second of a node that does nothing but chain calls.
+const QUEUE: usize = 65_536;
+/// Most spans of one request. With the longest errors it stays below the 4 MiB that collectors take.
+const BATCH: usize = 512;
+/// How long spans gather after a request that was not full.
+const GATHER: Duration = Duration::from_millis(250);
+
+/// The way to a collector.
+pub struct OtlpExporter {
+    queue: mpsc::Sender<CallSpan>,
+    percent: u8,
+    dropped: Counter,
+    stopping: watch::Sender<bool>,
+}
+
+impl OtlpExporter {
+    /// Starts to export on the current tokio runtime, if the options name a collector.
+    pub fn start(
+        options: &MonitorOptions,
+        cluster: &str,
+        node: NodeId,
+    ) -> anyhow::Result<Option<Self>> {
+        let Some(endpoint) = &options.otlp else { return Ok(None) };
+        let collector = OtlpCollector::new(endpoint)?;
+        let (queue, spans) = mpsc::channel(QUEUE);
+        let (stopping, stops) = watch::channel(false);
+        let resource = OtlpResource { cluster: cluster.to_owned(), node };
+        tokio::spawn(export(collector, resource, spans, stops));
+        let dropped = metrics::counter!(names::DROPPED);
+        Ok(Some(Self { queue, percent: options.otlp_percent, dropped, stopping }))
+    }
+
+    /// Queues a span if its trace is sampled. The trace id decides, so all nodes agree.
+    pub(super) fn offer(&self, span: &CallSpan) {
+        let sampled = span.trace as u64 % 100 < u64::from(self.percent);
+        if sampled && self.queue.try_send(span.clone()).is_err() {
+            self.dropped.increment(1);
+        }
+    }
+
+    /// Takes no more spans, and waits at most `grace` until the queued ones are sent.
+    pub(super) async fn stop(&self, grace: Duration) {
+        self.stopping.send_replace(true);
+        if tokio::time::timeout(grace, self.stopping.closed()).await.is_err() {
+            tracing::warn!("the last spans have not reached the OTLP collector");
+        }
+    }
+}
+
+async fn export(
+    collector: OtlpCollector,
+    resource: OtlpResource,
+    mut spans: mpsc::Receiver<CallSpan>,
+    mut stops: watch::Receiver<bool>,
+) {
+    let exported = metrics::counter!(names::EXPORTED);
+    let dropped = metrics::counter!(names::DROPPED);
+    let mut batch = Vec::new();
+    let mut failing = false;
+    loop {
+        tokio::select! {
+            taken = spans.recv_many(&mut batch, BATCH) => if taken == 0 { return },
+            _ = stops.changed() => {
+                spans.close();
+                continue;
+            }
+        }
+        let sent = match encode::request(&resource, &batch) {
+            Ok(request) => collector.send(request.into()).await,
+            Err(error) => Err(error.into()),
+        };
+        let count = batch.len() as u64;
+        match &sent {
+            Ok(()) => exported.increment(count),
+            Err(_) => dropped.increment(count),
+        }
+        // One line for each outage, not for each request.
+        match (&sent, failing) {
+            (Err(error), false) => tracing::warn!("spans are dropped: {error:#}"),
+            (Ok(()), true) => tracing::info!("the OTLP collector takes spans again"),
+            _ => {}
+        }
+        failing = sent.is_err();
+        if failing && *stops.borrow() {
+            return;
+        }
+        if batch.len() < BATCH && !spans.is_closed() {
+            tokio::time::sleep(GATHER).await;
+        }
+        batch.clear();
+    }
+}

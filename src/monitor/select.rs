@@ -1,0 +1,96 @@
+//! Which spans answer a query, and how the answers of nodes add up.
+
+use std::collections::BTreeMap;
+
+use super::span::{CallSpan, RankSpan};
+use crate::id::NodeId;
+use crate::wire::MAX_HEAD;
+use crate::wire::calls::CallTimes;
+use crate::wire::jobs::JobTraffic;
+use crate::wire::monitor::{SpanQuery, SpanRow, SpanSet, SpanSubject, TrafficMatrix};
+
+/// Bytes of rows in one node's answer. The rest of a message is room for a full matrix.
+const ROW_BYTES: usize = MAX_HEAD - (160 << 10);
+
+/// The answer of the node that has these spans. A call that just ended may be among them twice.
+pub fn answer<'a>(
+    me: NodeId,
+    query: &SpanQuery,
+    spans: impl Iterator<Item = &'a CallSpan>,
+) -> SpanSet {
+    let mut found: Vec<_> = spans.filter(|span| is_asked_for(query, span)).collect();
+    found.sort_unstable_by_key(|span| (span.call, span.times.accepted_us, span.result.is_none()));
+    found.dedup_by_key(|span| (span.call, span.times.accepted_us));
+    found.sort_by_key(|span| order(query, span.depth, span.times));
+    let mut bytes = 0;
+    let rows = found.iter().take(query.most as usize).map(|span| span.row(me));
+    let rows = rows.take_while(|row| {
+        bytes += row_bytes(row);
+        bytes <= ROW_BYTES
+    });
+    SpanSet {
+        rows: rows.collect(),
+        total: found.len() as u64,
+        traffic: sum(found.iter().filter_map(|span| span.rank()).map(matrix_of).collect()),
+    }
+}
+
+/// The answers of several nodes as one.
+pub fn merge(query: &SpanQuery, parts: Vec<SpanSet>) -> SpanSet {
+    let mut all = SpanSet::default();
+    let mut matrices = Vec::new();
+    for part in parts {
+        all.rows.extend(part.rows);
+        all.total = all.total.saturating_add(part.total);
+        matrices.extend(part.traffic);
+    }
+    all.rows.sort_by_key(|row| order(query, row.depth, row.times));
+    all.rows.truncate(query.most as usize);
+    SpanSet { traffic: sum(matrices), ..all }
+}
+
+fn is_asked_for(query: &SpanQuery, span: &CallSpan) -> bool {
+    query.fits(span.call, span.root, span.job_ranks().is_some())
+        && query.user.as_deref().is_none_or(|user| user == span.key.user.as_str())
+        && span.times.accepted_us >= query.since_us
+}
+
+/// A tree is cut at its leaves, so that each call that is left still has its parent.
+fn order(query: &SpanQuery, depth: u32, times: CallTimes) -> (u32, u64) {
+    match query.subject {
+        SpanSubject::Tree(_) => (depth, times.accepted_us),
+        SpanSubject::Jobs => (u32::from(times.ended_us > 0), u64::MAX - times.accepted_us),
+    }
+}
+
+fn row_bytes(row: &SpanRow) -> usize {
+    let error = row.result.as_ref().and_then(|result| result.as_ref().err());
+    size_of::<rkyv::Archived<SpanRow>>()
+        + row.function.len()
+        + row.waits_in.as_ref().map_or(0, String::len)
+        + error.map_or(0, |error| error.detail.len())
+}
+
+fn matrix_of(rank: &RankSpan) -> TrafficMatrix {
+    let from = u64::from(rank.rank - rank.rank % TrafficMatrix::group(rank.ranks));
+    let cells = rank.sent.iter().map(|sent| JobTraffic {
+        from,
+        to: sent.to.into(),
+        messages: sent.messages,
+        bytes: sent.bytes,
+    });
+    TrafficMatrix { epoch: rank.epoch, ranks: rank.ranks, cells: cells.collect() }
+}
+
+/// The sum of the parts that are of the newest try at the job.
+fn sum(parts: Vec<TrafficMatrix>) -> Option<TrafficMatrix> {
+    let (epoch, ranks) = parts.iter().map(|part| (part.epoch, part.ranks)).max()?;
+    let mut cells = BTreeMap::new();
+    for cell in parts.into_iter().filter(|part| part.epoch == epoch).flat_map(|part| part.cells) {
+        let empty = JobTraffic { messages: 0, bytes: 0, ..cell };
+        let sum = cells.entry((cell.from, cell.to)).or_insert(empty);
+        sum.messages = sum.messages.saturating_add(cell.messages);
+        sum.bytes = sum.bytes.saturating_add(cell.bytes);
+    }
+    Some(TrafficMatrix { epoch, ranks, cells: cells.into_values().collect() })
+}

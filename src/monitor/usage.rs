@@ -1,0 +1,101 @@
+//! Measures the node and its machine once a second.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use sysinfo::System;
+use tokio::sync::watch;
+
+use super::log::{EndCounts, SpanLog};
+use super::metrics as names;
+use crate::scheduler::Scheduler;
+use crate::wire::monitor::NodeUsage;
+
+const PERIOD: Duration = Duration::from_secs(1);
+/// Samples that are kept, so that a page that was just opened has a curve to show.
+const HISTORY: usize = 60;
+
+/// Takes the samples.
+pub struct UsageSampler {
+    dir: PathBuf,
+    scheduler: Scheduler,
+    ended: Arc<SpanLog>,
+    system: System,
+    started: Instant,
+    last: (Instant, EndCounts),
+    usage: watch::Sender<NodeUsage>,
+}
+
+impl UsageSampler {
+    pub fn new(dir: PathBuf, scheduler: Scheduler, ended: Arc<SpanLog>) -> anyhow::Result<Self> {
+        let usage = watch::Sender::new(NodeUsage {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            cores: std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32),
+            ..NodeUsage::default()
+        });
+        let started = Instant::now();
+        let last = (started, ended.counts());
+        Ok(Self { dir, scheduler, ended, system: System::new()?, started, last, usage })
+    }
+
+    /// The newest sample.
+    pub fn watch(&self) -> watch::Receiver<NodeUsage> {
+        self.usage.subscribe()
+    }
+
+    pub async fn run(mut self) {
+        // A disk that hangs must not hold up the control runtime.
+        while let Ok(sampler) = tokio::task::spawn_blocking(move || self.sample()).await {
+            self = sampler;
+            tokio::time::sleep(PERIOD).await;
+        }
+    }
+
+    fn sample(mut self) -> Self {
+        let mut usage = self.usage.borrow().clone();
+        usage.uptime_s = self.started.elapsed().as_secs();
+        self.read_machine(&mut usage);
+        self.read_calls(&mut usage);
+        self.usage.send_replace(usage);
+        self
+    }
+
+    fn read_machine(&mut self, usage: &mut NodeUsage) {
+        self.system.refresh_cpu_usage();
+        self.system.refresh_memory();
+        let cpu = self.system.global_cpu_usage().clamp(0.0, 100.0);
+        push(&mut usage.cpu_percent, cpu.round() as u8);
+        usage.memory_used = self.system.used_memory();
+        usage.memory_total = self.system.total_memory();
+        if let Ok(disk) = rustix::fs::statvfs(&self.dir) {
+            // As `df` counts: blocks that are reserved for root are neither used nor free.
+            let used = disk.f_blocks.saturating_sub(disk.f_bfree);
+            usage.disk_used = used.saturating_mul(disk.f_frsize);
+            usage.disk_total = used.saturating_add(disk.f_bavail).saturating_mul(disk.f_frsize);
+        }
+        metrics::gauge!(names::CPU).set(cpu / 100.0);
+        let memory = usage.memory_used as f64 / usage.memory_total.max(1) as f64;
+        metrics::gauge!(names::MEMORY).set(memory);
+    }
+
+    fn read_calls(&mut self, usage: &mut NodeUsage) {
+        let room = self.scheduler.room();
+        usage.live = room.live;
+        usage.running = room.running;
+        usage.queued = u32::try_from(self.scheduler.waiting()).unwrap_or(u32::MAX);
+        let counts = self.ended.counts();
+        let (then, before) = std::mem::replace(&mut self.last, (Instant::now(), counts));
+        let seconds = then.elapsed().max(PERIOD).as_secs_f64();
+        let rate = |calls: u64| (calls as f64 / seconds).round() as u32;
+        push(&mut usage.calls_per_s, rate(counts.all - before.all));
+        push(&mut usage.failed_per_s, rate(counts.failed - before.failed));
+    }
+}
+
+fn push<T>(history: &mut Vec<T>, sample: T) {
+    if history.len() == HISTORY {
+        history.remove(0);
+    }
+    history.push(sample);
+}
