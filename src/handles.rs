@@ -7,6 +7,7 @@ use crate::calls::Calls;
 use crate::consensus::Consensus;
 use crate::id::{Incarnation, NodeId};
 use crate::instance::Functions;
+use crate::monitor::Monitor;
 use crate::net::Net;
 use crate::scheduler::Scheduler;
 use crate::state::{State, StateTrees};
@@ -34,6 +35,8 @@ pub struct NodeHandles {
     pub state: State,
     /// Trees of files.
     pub files: Arc<StateTrees>,
+    /// Spans and usage.
+    pub monitor: Monitor,
     /// Calls.
     pub calls: Calls,
 }

@@ -62,12 +62,18 @@ const EDGES: &[(&str, &[&str])] = &[
     ("state", &["wire", "net", "consensus", "files", "records", "instance"]),
     // Imports beside those of `instance`, and the ranks behind them.
     ("mpi", &["wire", "net", "instance"]),
-    ("calls", &["wire", "net", "consensus", "scheduler", "files", "records", "instance"]),
+    (
+        "calls",
+        &["wire", "net", "consensus", "scheduler", "files", "records", "instance", "monitor"],
+    ),
     // What the gateway writes and the command line reads: data, and how it is made of what is shown.
     ("api", &["wire", "net", "consensus", "scheduler", "instance", "state", "calls"]),
     // Keys and certificates of nodes, and how they are replaced.
     ("certs", &["wire", "net", "consensus"]),
-    ("handles", &["net", "consensus", "blobs", "scheduler", "instance", "state", "calls"]),
+    (
+        "handles",
+        &["net", "consensus", "blobs", "scheduler", "instance", "state", "calls", "monitor"],
+    ),
     // What it asks for is in `handles`; it never starts or stops a component.
     (
         "gateway",
@@ -95,6 +101,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "scheduler",
             "instance",
             "mpi",
+            "monitor",
             "calls",
             "state",
             "certs",

@@ -111,6 +111,7 @@ impl Calls {
             policy: Some(order.policy),
             pin: order.pin(),
             trace: order.trace(),
+            caller_span: order.caller_span,
             args: order.args,
             idempotency: None,
             job: None,

@@ -85,6 +85,7 @@ impl Calls {
     fn finish_with(&self, live: &Arc<LiveCall>, ended: CallEnd) {
         let stopped = live.control.ended().is_some();
         tracing::debug!(call = %live.spec.call, result = ?ended.result, "a call has ended");
+        self.record_span(live, &ended);
         if live.ends() && matches!(live.spec.role, CallRole::Plain) {
             live.spec.function.book.leave();
         }

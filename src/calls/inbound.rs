@@ -256,6 +256,7 @@ impl Calls {
             deadline: clock::now() + left,
             depth: start.tree.depth,
             trace: start.tree.trace,
+            caller_span: start.tree.caller_span,
         };
         let user = self.user(&key.user);
         let function = self.version(key, &start);

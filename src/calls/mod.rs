@@ -49,6 +49,7 @@ pub mod schedules;
 mod session_watch;
 #[cfg(test)]
 mod sim;
+mod spans;
 pub mod spec;
 mod stopping;
 
@@ -70,6 +71,7 @@ use crate::files::FileTrees;
 use crate::id::{Attempt, CallId, FunctionKey, Incarnation, Name, NodeId};
 use crate::instance::guest_clock::GuestClock;
 use crate::instance::{Functions, RankSpace, StateSpace};
+use crate::monitor::SpanLog;
 use crate::net::{Net, Peer, ServiceId};
 use crate::records::CallLedger;
 use crate::scheduler::Scheduler;
@@ -108,6 +110,8 @@ pub struct InvokeRequest {
     pub idempotency: Option<String>,
     /// The client's W3C trace id; 0 to have one drawn.
     pub trace: u128,
+    /// The client's span above the root, from `traceparent`; 0 for none.
+    pub caller_span: u64,
     /// The ranks, if it is an MPI job.
     pub job: Option<JobSpec>,
 }
@@ -163,6 +167,8 @@ pub struct CallsSetup {
     pub ranks: Arc<dyn RankSpace>,
     /// The records of accepted calls.
     pub ledger: Arc<dyn CallLedger>,
+    /// Where calls that end here leave their spans.
+    pub spans: Arc<SpanLog>,
 }
 
 /// Handle of the component. Cheap to clone.
@@ -220,6 +226,7 @@ impl Calls {
         let mut ports =
             CallPorts::of_node(net.clone(), consensus.clone(), functions, (state, ranks, ledger));
         ports.files = Some(setup.files);
+        ports.spans = Some(setup.spans);
         let calls = Self::new(me, incarnation, options, ports, scheduler);
         consensus.listen_to_locks(calls.lock_listener());
         net.register(ServiceId::Calls, Arc::new(calls.clone()));

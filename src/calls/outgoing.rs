@@ -245,6 +245,7 @@ mod tests {
             deadline: Instant::now(),
             depth: 0,
             trace: 1,
+            caller_span: 0,
         };
         Arc::new(CallSpec {
             call: CallId(call),

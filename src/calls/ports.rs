@@ -15,6 +15,7 @@ use crate::files::FileTrees;
 use crate::id::{CallId, FunctionKey, Incarnation, Name, NodeId};
 use crate::instance::network::NetworkPolicy;
 use crate::instance::{FunctionJob, Functions, RankSpace, StateSpace};
+use crate::monitor::SpanLog;
 use crate::net::{Net, PeerTable, RequestError, SendError, ServiceId};
 use crate::records::CallLedger;
 use crate::wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
@@ -135,6 +136,8 @@ pub struct CallPorts {
     pub ranks: Option<Arc<dyn RankSpace>>,
     /// The records of accepted calls.
     pub ledger: Arc<dyn CallLedger>,
+    /// Where calls that end here leave their spans, if anywhere.
+    pub spans: Option<Arc<SpanLog>>,
     /// Runs a task of this component.
     pub spawn: Arc<dyn Fn(BoxFuture<'static, ()>) + Send + Sync>,
     /// Draws ids.
@@ -156,6 +159,7 @@ impl CallPorts {
             instances: Arc::new(functions),
             state: Some(state),
             files: None,
+            spans: None,
             ranks: Some(ranks),
             ledger,
             spawn: Arc::new(move |task| drop(control.spawn(task))),

@@ -176,7 +176,15 @@ impl Calls {
         let timeout = request.timeout.unwrap_or(DEFAULT_DEADLINE).min(MAX_DEADLINE);
         let trace = if request.trace == 0 { self.draw() } else { request.trace };
         let (root, home) = (call, self.me());
-        let tree = TreeSpec { root, home, term, deadline: clock::now() + timeout, depth: 0, trace };
+        let tree = TreeSpec {
+            root,
+            home,
+            term,
+            deadline: clock::now() + timeout,
+            depth: 0,
+            trace,
+            caller_span: request.caller_span,
+        };
         let options = &function.entry.options;
         let pin = allowed(&options.pin, request.pin)?;
         self.check_pin(&pin)?;

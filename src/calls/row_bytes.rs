@@ -37,6 +37,8 @@ pub struct CallOrder {
     pub pin: Vec<u64>,
     /// W3C trace id, in hexadecimal digits.
     pub trace: String,
+    /// The client's span above the root, from `traceparent`; 0 for none.
+    pub caller_span: u64,
     /// How often it is tried again.
     pub retries: u32,
     /// It is an MPI job: never run again by another node.
@@ -57,6 +59,7 @@ impl CallOrder {
             policy: spec.needs.policy,
             pin: spec.needs.pin.iter().map(|node| node.0).collect(),
             trace: format!("{:032x}", spec.tree.trace),
+            caller_span: spec.tree.caller_span,
             retries: spec.function.entry.options.retries,
             job: spec.role.job().is_some(),
             schedule: None,

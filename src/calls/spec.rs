@@ -31,6 +31,8 @@ pub struct TreeSpec {
     pub depth: u32,
     /// W3C trace id.
     pub trace: u128,
+    /// The client's span above the root, from `traceparent`; 0 for none.
+    pub caller_span: u64,
 }
 
 /// A function as a node runs it.
@@ -211,6 +213,7 @@ impl CallSpec {
                     .unwrap_or(u64::MAX),
                 depth: self.tree.depth,
                 trace: self.tree.trace,
+                caller_span: self.tree.caller_span,
                 clock,
             },
             above: self.above.to_vec(),

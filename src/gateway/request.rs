@@ -54,6 +54,7 @@ impl InvocationRequest {
     ) -> Result<Self, ApiError> {
         let (mut detached, mut stream, mut due_ms) = (false, false, None);
         let mut job = JobParameters::default();
+        let (trace, caller_span) = trace(headers);
         let mut invoke = InvokeRequest {
             key,
             input: Bytes::new(),
@@ -62,7 +63,8 @@ impl InvocationRequest {
             policy: None,
             pin: Vec::new(),
             idempotency: idempotency(headers)?,
-            trace: trace(headers),
+            trace,
+            caller_span,
             job: None,
         };
         for (name, value) in query::parse(query)? {
@@ -281,9 +283,9 @@ fn idempotency(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
     }
 }
 
-fn trace(headers: &HeaderMap) -> u128 {
+fn trace(headers: &HeaderMap) -> (u128, u64) {
     let header = headers.get("traceparent").and_then(|value| value.to_str().ok());
-    header.and_then(parse_traceparent).unwrap_or(0)
+    header.and_then(parse_traceparent).unwrap_or_default()
 }
 
 #[cfg(test)]

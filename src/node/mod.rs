@@ -16,6 +16,7 @@
 //! | [`State`] | a damaged copy is made again from the others; its thread is started again, a few times; then [the node ends](Node::ends) | 7th: ends its thread |
 //! | [`Worlds`] | keeps no task but one that follows the peers | 7th: ends that |
 //! | [`Calls`] | started again; its tables survive | 1st: takes no more, gives the living their grace; 4th: ends its clock |
+//! | [`Monitor`] | spans that a collector does not take are dropped | 3rd: sends the spans that wait |
 //! | gateway | a failed request is answered with 500 | 1st: its answers close their connections; 2nd: takes no more, ends what is open |
 
 mod draining;
@@ -42,6 +43,8 @@ use crate::gateway::{self, ClientTls, GatewayServer, GatewaySetup};
 use crate::handles::NodeHandles;
 use crate::id::Incarnation;
 use crate::instance::{FunctionSetup, Functions, machine_memory};
+use crate::monitor::otlp::OtlpExporter;
+use crate::monitor::{Monitor, MonitorSetup, SpanLog};
 use crate::mpi::engine::Worlds;
 use crate::net::{Net, NetSetup, NodeIdentity};
 use crate::scheduler::{Scheduler, SchedulerSetup};
@@ -183,6 +186,7 @@ impl Node {
         self.gateway.begin_to_stop();
         self.handles.calls.drain(grace).await;
         self.gateway.stop(close).await;
+        self.handles.monitor.stop(close).await;
         self.handles.calls.stop();
         self.handles.scheduler.stop();
         self.handles.consensus.stop(close).await;
@@ -237,6 +241,35 @@ fn describe_metrics() {
     crate::scheduler::metrics::describe();
     crate::calls::metrics::describe();
     crate::mpi::metrics::describe();
+    crate::monitor::metrics::describe();
+}
+
+fn consensus_setup(
+    config: &NodeConfig,
+    incarnation: Incarnation,
+    http: SocketAddr,
+    key: KeyHash,
+) -> ConsensusSetup {
+    let me = config.node;
+    let founder = config.cluster.founders().contains(&me);
+    let (start, founding) = match founder {
+        true => (
+            FirstStart::Founder(config.cluster.clone()),
+            Some(founding::of(&config.cluster, &config.certs_dir())),
+        ),
+        false => (FirstStart::Joiner, None),
+    };
+
+    ConsensusSetup {
+        me,
+        incarnation,
+        start,
+        dir: config.data_dir.join(RAFT_DIR),
+        http: http.to_string(),
+        key: Some(key),
+        founding,
+        options: config.options.consensus.clone(),
+    }
 }
 
 async fn components(
@@ -247,28 +280,7 @@ async fn components(
     key: KeyHash,
 ) -> anyhow::Result<(NodeHandles, Worlds)> {
     let (me, dir, options) = (config.node, &config.data_dir, &config.options);
-    let founder = config.cluster.founders().contains(&me);
-    let (start, founding) = match founder {
-        true => (
-            FirstStart::Founder(config.cluster.clone()),
-            Some(founding::of(&config.cluster, &config.certs_dir())),
-        ),
-        false => (FirstStart::Joiner, None),
-    };
-    let consensus = Consensus::start(
-        ConsensusSetup {
-            me,
-            incarnation,
-            start,
-            dir: dir.join(RAFT_DIR),
-            http: http.to_string(),
-            key: Some(key),
-            founding,
-            options: options.consensus.clone(),
-        },
-        &net,
-    )
-    .await?;
+    let consensus = Consensus::start(consensus_setup(config, incarnation, http, key), &net).await?;
     let members = consensus.clone();
     let blobs = Blobs::start(BlobSetup {
         me,
@@ -309,6 +321,8 @@ async fn components(
     .await?;
     let files = StateTrees::new(state.clone(), ByteBudget::new(machine_memory() / FILES));
     let worlds = Worlds::start(me, &net, functions.workers());
+    let exporter = OtlpExporter::start(&options.monitor, &config.cluster.name, me)?;
+    let spans = SpanLog::new(options.monitor.span_bytes, exporter);
     let calls = Calls::start(CallsSetup {
         me,
         incarnation,
@@ -321,8 +335,17 @@ async fn components(
         files: files.clone(),
         ranks: Arc::new(worlds.clone()),
         ledger: Arc::new(StateLedger::new(state.clone())),
+        spans: spans.clone(),
     })
     .await?;
+    let monitor = Monitor::start(MonitorSetup {
+        me,
+        dir: dir.clone(),
+        net: net.clone(),
+        scheduler: scheduler.clone(),
+        ended: spans,
+        living: Arc::new(calls.clone()),
+    })?;
     let cluster = Arc::from(config.cluster.name.as_str());
     let handles = NodeHandles {
         cluster,
@@ -335,6 +358,7 @@ async fn components(
         scheduler,
         state,
         files,
+        monitor,
         calls,
     };
     Ok((handles, worlds))

@@ -1,9 +1,9 @@
 //! W3C trace context: the `traceparent` header.
 
-/// The trace id of a `traceparent` header, if it is one: `VERSION-TRACE-PARENT-FLAGS`, lower-case
+/// The trace and the span of a `traceparent` header: `VERSION-TRACE-PARENT-FLAGS`, lower-case
 /// hexadecimal, neither id zero. A version above 0 may be followed by more. Anything else is
 /// ignored, as the standard asks: a broken header must not fail a request.
-pub fn parse_traceparent(text: &str) -> Option<u128> {
+pub fn parse_traceparent(text: &str) -> Option<(u128, u64)> {
     let mut parts = text.split('-');
     let version = hex(parts.next()?, 2)?;
     let trace = hex(parts.next()?, 32)?;
@@ -11,7 +11,7 @@ pub fn parse_traceparent(text: &str) -> Option<u128> {
     hex(parts.next()?, 2)?;
     let more = parts.next().is_some();
     let known = version == 0 && !more || version > 0 && version < 0xff;
-    (known && trace != 0 && parent != 0).then_some(trace)
+    (known && trace != 0 && parent != 0).then_some((trace, parent as u64))
 }
 
 fn hex(text: &str, digits: usize) -> Option<u128> {
@@ -24,14 +24,14 @@ fn hex(text: &str, digits: usize) -> Option<u128> {
 mod tests {
     use super::*;
 
-    const TRACE: u128 = 0x4bf9_2f35_77b3_4da6_a3ce_929d_0e0e_4736;
+    const IDS: (u128, u64) = (0x4bf9_2f35_77b3_4da6_a3ce_929d_0e0e_4736, 0x00f0_67aa_0ba9_02b7);
 
     #[test]
     fn a_traceparent_gives_its_trace_id() {
         let now = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
-        assert_eq!(parse_traceparent(now), Some(TRACE));
+        assert_eq!(parse_traceparent(now), Some(IDS));
         let later = "01-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01-more";
-        assert_eq!(parse_traceparent(later), Some(TRACE));
+        assert_eq!(parse_traceparent(later), Some(IDS));
     }
 
     #[test]

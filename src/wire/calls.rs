@@ -39,6 +39,8 @@ pub struct TreeContext {
     pub depth: u32,
     /// W3C trace id of the tree.
     pub trace: u128,
+    /// The client's span above the root, from `traceparent`; 0 for none.
+    pub caller_span: u64,
     /// What the clock of the sender's functions showed, in nanoseconds since 1970. Older nodes count messages.
     pub clock: u64,
 }

@@ -130,6 +130,7 @@ pub fn request(name: &str, input: &[u8], args: &[&str]) -> InvokeRequest {
         pin: Vec::new(),
         idempotency: None,
         trace: 0,
+        caller_span: 0,
         job: None,
     }
 }

@@ -69,6 +69,7 @@ pub fn start(input_len: u64) -> StartCall {
             left_ms: 5_000,
             depth: 1,
             trace: 7,
+            caller_span: 0,
             clock: 99,
         },
         above: vec![CALL],

@@ -112,6 +112,7 @@ impl CallSimWorld {
             pin,
             idempotency: key.map(|(key, _)| key.clone()),
             trace: 0,
+            caller_span: 0,
             job: None,
         };
         (invoke, program, timeout)

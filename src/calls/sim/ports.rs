@@ -45,6 +45,7 @@ pub fn of(
         instances: node,
         state: None,
         files: None,
+        spans: None,
         ranks: None,
         ledger: Arc::new(SimLedger { world: world.clone(), life: life.clone() }),
         spawn: Arc::new(move |task| spawner.spawn(task)),

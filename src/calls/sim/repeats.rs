@@ -42,6 +42,7 @@ pub fn request() -> InvokeRequest {
         pin: Vec::new(),
         idempotency: Some("key".to_owned()),
         trace: 0,
+        caller_span: 0,
         job: None,
     }
 }
