@@ -1,11 +1,12 @@
 //! The JSON that the HTTP API answers, as types: the gateway writes them, the command line reads
 //! them. Fields are only ever added.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use super::jobs::{JobView, RankView, RanksView, TrafficView};
 use crate::consensus::{MemberView, RaftStatus};
-use crate::errno::CallError;
+use crate::errno::{CallError, Errno};
 use crate::id::{FunctionKey, Incarnation, NodeId};
 use crate::net::PeerTable;
 use crate::wire::calls::{CallPhase, CallRecord, CallSummary, PayloadRef};
@@ -13,14 +14,14 @@ use crate::wire::function::{FunctionEntry, FunctionLimits, FunctionSettings};
 use crate::wire::records::{CallRow, RowPhase};
 
 /// The body of every response that is no success.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ErrorBody {
     /// What went wrong.
     pub error: ErrorView,
 }
 
 /// What went wrong.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ErrorView {
     /// The code, as in `FAASM_ENOENT`.
     pub code: String,
@@ -38,7 +39,7 @@ impl From<&CallError> for ErrorView {
 }
 
 /// One call.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CallView {
     /// Its id.
     pub call: String,
@@ -76,7 +77,7 @@ pub struct CallView {
 }
 
 /// Microseconds since 1970; 0 for what has not happened.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct TimesView {
     /// Accepted.
     pub accepted_us: u64,
@@ -87,7 +88,7 @@ pub struct TimesView {
 }
 
 /// What one node did for one function in a tree of calls.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WorkView {
     /// Where.
     pub node: String,
@@ -141,14 +142,14 @@ impl From<&CallRecord> for CallView {
 }
 
 /// The answer to an asynchronous invocation.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SubmittedView {
     /// The call's id.
     pub call: String,
 }
 
 /// A line of `faasm ps`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SummaryView {
     /// The call.
     pub call: String,
@@ -173,6 +174,9 @@ pub struct SummaryView {
     /// How it ended: its result, or the code of an error, which is negative.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<i32>,
+    /// The name of that error, as in `FAASM_ECANCELLED`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
     /// When it ended, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_ms: Option<u64>,
@@ -188,6 +192,7 @@ impl From<&CallRow> for SummaryView {
             RowPhase::Running => CallPhase::Running,
             RowPhase::Ended | RowPhase::Failed => CallPhase::Done,
         };
+        let error = Errno::ALL.iter().find(|error| row.is_over() && error.code() == row.code);
         Self {
             call: row.call.to_string(),
             root: row.call.to_string(),
@@ -199,6 +204,7 @@ impl From<&CallRow> for SummaryView {
             note: String::new(),
             rank: None,
             result: row.is_over().then_some(row.code),
+            error: error.map(Errno::to_string),
             ended_ms: row.is_over().then_some(row.ended_ms),
             due_ms: (row.phase == RowPhase::Waiting && row.due_ms > 0).then_some(row.due_ms),
         }
@@ -218,6 +224,7 @@ impl From<&CallSummary> for SummaryView {
             note: call.note.clone(),
             rank: call.rank.map(RankView::from),
             result: None,
+            error: None,
             ended_ms: None,
             due_ms: None,
         }
@@ -225,7 +232,7 @@ impl From<&CallSummary> for SummaryView {
 }
 
 /// Calls.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CallsView {
     /// One a line.
     pub calls: Vec<SummaryView>,
@@ -235,7 +242,7 @@ pub struct CallsView {
 }
 
 /// A schedule.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ScheduleView {
     /// As `user/name`.
     pub schedule: String,
@@ -250,14 +257,14 @@ pub struct ScheduleView {
 }
 
 /// Schedules.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SchedulesView {
     /// One a line.
     pub schedules: Vec<ScheduleView>,
 }
 
 /// One function.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FunctionView {
     /// As `user/name`.
     pub function: String,
@@ -307,35 +314,35 @@ impl FunctionView {
 }
 
 /// The registered functions.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FunctionsView {
     /// In the order of user and name.
     pub functions: Vec<FunctionView>,
 }
 
 /// The answer to a removal.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeletedView {
     /// What was removed.
     pub deleted: String,
 }
 
 /// The answer to a cancellation.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CancelledView {
     /// The call that was told to end; it may have ended before.
     pub cancelled: String,
 }
 
 /// The answer to what comes on a job's stdin.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StdinView {
     /// All before this byte was taken: what comes next begins there.
     pub at: u64,
 }
 
 /// The cluster, as one node sees it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodesView {
     /// The node that answered.
     pub answered_by: String,
@@ -352,7 +359,7 @@ pub struct NodesView {
 }
 
 /// One node, as another (or itself) sees it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeView {
     /// Its id.
     pub node: String,
@@ -414,7 +421,7 @@ impl NodesView {
 }
 
 /// The answer of `/healthz` and `/readyz`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReadyView {
     /// The node that answered.
     pub node: String,
@@ -427,7 +434,7 @@ pub struct ReadyView {
 }
 
 /// A finished call with the output in it: what `faasm invoke --json` prints.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FinishedView {
     /// The call's id.
     pub call: String,

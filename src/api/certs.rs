@@ -1,5 +1,6 @@
 //! The JSON about certificates, as types. Fields are only ever added.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::net::ShownStamp;
@@ -9,7 +10,7 @@ use crate::wire::members::{ClusterMember, KeyHash};
 const NAME: usize = 8;
 
 /// The certificates of a cluster, as one node sees them.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CertsView {
     /// The authority's generation; 0 if the cluster does not have its key.
     pub generation: u64,
@@ -20,7 +21,7 @@ pub struct CertsView {
 }
 
 /// The certificate of one member.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CertView {
     /// The node.
     pub node: String,
@@ -51,7 +52,7 @@ impl CertView {
 }
 
 /// The answer to a rotation.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RotatedView {
     /// The authority's generation now.
     pub generation: u64,

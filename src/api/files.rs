@@ -1,9 +1,10 @@
 //! The JSON about files of users, as types. Fields are only ever added.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// A file, a folder or a link.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FileView {
     /// Its name in its folder; empty for the folder above all others.
     pub name: String,
@@ -31,7 +32,7 @@ impl FileView {
 }
 
 /// Some of what is in a folder.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FilesView {
     /// In order of their names.
     pub files: Vec<FileView>,
@@ -40,7 +41,7 @@ pub struct FilesView {
 }
 
 /// What is in a folder and all below it, or what one file takes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UsageView {
     /// Files, each once, however many names it has.
     pub files: u64,
@@ -53,7 +54,7 @@ pub struct UsageView {
 }
 
 /// What ranks of a job wrote, in order of the paths.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobFilesView {
     /// Ask with `?since=` this to be told what changed after this answer.
     pub at: u64,
@@ -62,7 +63,7 @@ pub struct JobFilesView {
 }
 
 /// A file that ranks of a job wrote.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobFileView {
     /// Its whole path, as on the machine on which the job was started.
     pub path: String,
@@ -73,7 +74,7 @@ pub struct JobFileView {
 }
 
 /// Parts of files that ranks of a job wait for, which whoever started it has.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WantedView {
     /// Each as the number of the file and that of the part, both from 0, as in `3.0`.
     pub wanted: Vec<String>,

@@ -1,11 +1,12 @@
 //! MPI jobs in answers.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::wire::jobs::{JobRecord, JobTraffic, RankSummary};
 
 /// The ranks of a job.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobView {
     /// How many there are.
     pub ranks: u32,
@@ -20,7 +21,7 @@ pub struct JobView {
 }
 
 /// Ranks of one node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RanksView {
     /// The node.
     pub node: String,
@@ -29,7 +30,7 @@ pub struct RanksView {
 }
 
 /// What one has sent to another: ranks by their number, or nodes where there are many ranks.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TrafficView {
     /// The sender.
     pub from: String,
@@ -42,7 +43,7 @@ pub struct TrafficView {
 }
 
 /// What a rank that runs has sent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RankView {
     /// Its rank.
     pub rank: u32,

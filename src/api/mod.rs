@@ -4,6 +4,7 @@ pub mod calls;
 pub mod certs;
 pub mod files;
 pub mod jobs;
+pub mod monitor;
 pub mod nodes;
 pub mod query;
 pub mod times;

@@ -1,9 +1,10 @@
 //! What is said over HTTP of nodes that join, drain and go: JSON, read by the CLI too.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The body of `POST /v1/nodes/join`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JoinRequest {
     /// The join token.
@@ -20,7 +21,7 @@ pub struct JoinRequest {
 }
 
 /// The answer: all that a node is started with.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JoinAnswer {
     /// The id given to the joiner.
     pub node: String,
@@ -39,7 +40,7 @@ pub struct JoinAnswer {
 }
 
 /// Where a member is.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MemberPlaceView {
     /// Its id.
     pub id: u64,
@@ -50,7 +51,7 @@ pub struct MemberPlaceView {
 }
 
 /// The body of `POST /v1/nodes/tokens`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct TokenRequest {
     /// Seconds until it is void.
@@ -66,7 +67,8 @@ impl Default for TokenRequest {
 }
 
 /// A join token that was made; the only time that its text is shown.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "NewJoinTokenView")]
 pub struct NewTokenView {
     /// Its text.
     pub token: String,
@@ -79,7 +81,8 @@ pub struct NewTokenView {
 }
 
 /// An open join token.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "JoinTokenView")]
 pub struct TokenView {
     /// Its name.
     pub name: String,
@@ -90,14 +93,22 @@ pub struct TokenView {
 }
 
 /// The answer of `GET /v1/nodes/tokens`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "JoinTokensView")]
 pub struct TokensView {
     /// The open join tokens.
     pub tokens: Vec<TokenView>,
 }
 
+/// The answer to the revocation of a join token.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RevokedView {
+    /// Its name.
+    pub revoked: String,
+}
+
 /// The answer of `GET /v1/nodes/self`: what keeps the node that answers from being stopped.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SelfView {
     /// Its id.
     pub node: String,
@@ -118,7 +129,7 @@ pub struct SelfView {
 }
 
 /// The answer to a change of a node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChangedView {
     /// Which node.
     pub node: String,

@@ -1,12 +1,13 @@
 //! The JSON about users and tokens, as types. Fields are only ever added.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::id::Name;
 use crate::wire::users::{UserEntry, UserQuotas, UserToken};
 
 /// A user.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UserView {
     /// Its name.
     pub user: String,
@@ -38,14 +39,14 @@ impl UserView {
 }
 
 /// The users.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UsersView {
     /// By name.
     pub users: Vec<UserView>,
 }
 
 /// A token, without its text, which nobody keeps.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TokenView {
     /// Names it, to revoke it.
     pub id: String,
@@ -69,7 +70,7 @@ impl From<&UserToken> for TokenView {
 }
 
 /// A token that was made just now: the only time that its text is told.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NewTokenView {
     /// Whose it is.
     pub user: String,
@@ -80,7 +81,7 @@ pub struct NewTokenView {
 }
 
 /// Who asks.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WhoamiView {
     /// The user.
     pub user: String,

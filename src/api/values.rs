@@ -1,5 +1,6 @@
 //! The JSON about values, locks and shards, as types. Fields are only ever added.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::consensus::locks::table;
@@ -15,7 +16,7 @@ pub fn etag(version: ValueVersion) -> String {
 }
 
 /// A value.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ValueView {
     /// Whose.
     pub user: String,
@@ -25,6 +26,9 @@ pub struct ValueView {
     pub size: u64,
     /// The version, as in the header `ETag`.
     pub etag: String,
+    /// The shard that it is on.
+    #[serde(default)]
+    pub shard: u16,
 }
 
 impl ValueView {
@@ -39,12 +43,18 @@ impl ValueView {
     }
 
     fn new(key: &StateKey, size: u64, version: ValueVersion) -> Self {
-        Self { user: key.user.clone(), key: key.key.clone(), size, etag: etag(version) }
+        Self {
+            user: key.user.clone(),
+            key: key.key.clone(),
+            size,
+            etag: etag(version),
+            shard: key.shard().0,
+        }
     }
 }
 
 /// Some values of one user.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ValuesView {
     /// In order of their keys.
     pub values: Vec<ValueView>,
@@ -53,7 +63,7 @@ pub struct ValuesView {
 }
 
 /// All about one value.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct InfoView {
     /// Whose.
     pub user: String,
@@ -102,7 +112,7 @@ impl InfoView {
 }
 
 /// A node's copy of a value in memory.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CopyView {
     /// Where.
     pub node: String,
@@ -119,7 +129,7 @@ impl From<&NodeCopy> for CopyView {
 }
 
 /// A shard of the state.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ShardView {
     /// Its number.
     pub shard: u16,
@@ -148,14 +158,14 @@ impl ShardView {
 }
 
 /// All shards.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ShardsView {
     /// In order; empty until they are founded.
     pub shards: Vec<ShardView>,
 }
 
 /// A global lock.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LockView {
     /// Whose value it is on.
     pub user: String,
@@ -170,7 +180,7 @@ pub struct LockView {
 }
 
 /// A call that has a lock.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HolderView {
     /// Which.
     pub call: String,
@@ -181,7 +191,7 @@ pub struct HolderView {
 }
 
 /// A call that waits for a lock.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WaiterView {
     /// Which.
     pub call: String,
@@ -214,7 +224,7 @@ impl From<&table::LockSnapshot> for LockView {
 }
 
 /// Global locks.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LocksView {
     /// In order of their keys.
     pub locks: Vec<LockView>,

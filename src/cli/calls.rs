@@ -409,6 +409,7 @@ n2    count     9      2.0ms";
             note: String::new(),
             rank: None,
             result: None,
+            error: None,
             ended_ms: None,
             due_ms: None,
         };

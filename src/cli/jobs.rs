@@ -123,6 +123,7 @@ mod tests {
             note: String::new(),
             rank,
             result: None,
+            error: None,
             ended_ms: None,
             due_ms: None,
         };

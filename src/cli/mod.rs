@@ -44,6 +44,7 @@ mod stopped;
 mod table;
 mod tls;
 mod token;
+mod top;
 mod transfer;
 mod user;
 mod whose;
@@ -112,6 +113,8 @@ enum Command {
     Cancel(calls::CancelArgs),
     /// List calls: those that wait or run, or also those that ended.
     Ps(calls::PsArgs),
+    /// Watch the cluster: nodes, calls with their trees, jobs, functions, state and locks.
+    Top(top::TopArgs),
     /// Run a call again that failed.
     Retry(calls::RetryArgs),
     /// Call functions again and again, at given times.
@@ -196,6 +199,7 @@ fn run(cli: Cli) -> Result<u8, CliError> {
         Command::Logs(args) => calls::logs(globals, &args),
         Command::Cancel(args) => calls::cancel(globals, &args),
         Command::Ps(args) => calls::ps(globals, &args),
+        Command::Top(args) => top::run(globals, &args),
         Command::Retry(args) => calls::retry(globals, &args),
         Command::Schedule(args) => schedule::run(globals, args),
         Command::Nodes(args) => nodes::run(globals, &args),

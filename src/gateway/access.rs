@@ -7,14 +7,16 @@
 //! *Open mode*: on loopback, while the first admin is the only user, a request without a token
 //! counts as the admin's. A token that is wrong, expired or revoked is refused in any mode.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use http::header::{AUTHORIZATION, ORIGIN};
+use http::header::{AUTHORIZATION, HOST, ORIGIN};
 use http::request::Parts;
+use http::uri::Authority;
 use http::{HeaderMap, StatusCode};
 use tokio::sync::watch;
 
@@ -154,7 +156,7 @@ impl UserDirectory {
                 false => ApiError::new(Errno::Unavailable, UNKNOWN_YET),
             }),
             // A web page can make the browser of its reader send requests to this machine.
-            None if headers.contains_key(ORIGIN) => {
+            None if headers.contains_key(ORIGIN) && !is_from_own_page(headers) => {
                 Err(unauthorized("a request of a web page needs a token"))
             }
             None if self.loopback && !users.tokens_needed() => Ok(open(&users)?),
@@ -225,6 +227,18 @@ fn admin(principal: &RequestPrincipal) -> Result<(), ApiError> {
     }
     let detail = format!("{} is no admin, and this is for admins only", principal.name);
     Err(ApiError::new(Errno::Perm, detail))
+}
+
+/// Whether a browser sends this for the node's own page, opened at a loopback address. No other name
+/// counts: its owner can point it at this machine after serving a page under it.
+fn is_from_own_page(headers: &HeaderMap) -> bool {
+    let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
+    let origin = text(ORIGIN).and_then(|origin| origin.split_once("://")).map(|(_, host)| host);
+    let same = origin.filter(|_| origin == text(HOST));
+    same.and_then(|host| host.parse::<Authority>().ok()).is_some_and(|authority| {
+        let host = authority.host().trim_matches(['[', ']']);
+        host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+    })
 }
 
 /// The token in a request's headers; none if there is no such header.

@@ -88,6 +88,26 @@ fn a_web_page_is_not_the_admin() {
 }
 
 #[test]
+fn only_the_own_page_at_a_loopback_address_needs_no_token() {
+    let (_keep, open) = directory(users(false), true);
+    let (_keep, closed) = directory(users(true), true);
+    for (origin, host, admitted) in [
+        ("http://127.0.0.1:7001", "127.0.0.1:7001", true),
+        ("http://localhost:7001", "localhost:7001", true),
+        ("https://[::1]:7001", "[::1]:7001", true),
+        ("http://localhost:8080", "localhost:7001", false),
+        ("http://example.org:7001", "example.org:7001", false),
+        ("null", "localhost:7001", false),
+    ] {
+        let mut headers = HeaderMap::new();
+        headers.insert(ORIGIN, HeaderValue::from_static(origin));
+        headers.insert(HOST, HeaderValue::from_static(host));
+        assert_eq!(open.caller(&headers).is_ok(), admitted, "{origin}");
+        assert!(closed.caller(&headers).is_err(), "{origin}");
+    }
+}
+
+#[test]
 fn two_tokens_are_none() {
     let (_keep, directory) = directory(users(true), true);
     let mut headers = HeaderMap::new();

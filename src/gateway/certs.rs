@@ -74,7 +74,7 @@ pub async fn rotate(
         let asked = match name.as_str() {
             "authority" => RotationKind::Authority,
             "finish" => RotationKind::Finish,
-            _ => return Err(query::unknown(&name, "authority or finish")),
+            _ => return Err(query::unknown(&name, "authority, finish")),
         };
         if query::switch(&name, &value)? {
             what = asked;

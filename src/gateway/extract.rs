@@ -87,7 +87,8 @@ impl<S: Send + Sync> FromRequestParts<S> for TokenPath {
     }
 }
 
-async fn call_id<S: Send + Sync>(parts: &mut Parts, state: &S) -> Result<CallId, ApiError> {
+/// The call that a path names, whoever owns it: for handlers that search only what the caller may see.
+pub async fn call_id<S: Send + Sync>(parts: &mut Parts, state: &S) -> Result<CallId, ApiError> {
     Ok(param(&params(parts, state).await?, "id").parse()?)
 }
 

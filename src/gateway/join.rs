@@ -13,8 +13,8 @@ use super::extract::NodePath;
 use super::state::{self, GatewayState, HandlerResult};
 use super::{body, request};
 use crate::api::nodes::{
-    ChangedView, JoinAnswer, JoinRequest, MemberPlaceView, NewTokenView, SelfView, TokenRequest,
-    TokenView, TokensView,
+    ChangedView, JoinAnswer, JoinRequest, MemberPlaceView, NewTokenView, RevokedView, SelfView,
+    TokenRequest, TokenView, TokensView,
 };
 use crate::clock::now_ms;
 use crate::consensus::membership::members::MemberTable;
@@ -160,7 +160,7 @@ pub async fn revoke_token(
     axum::extract::Path(name): axum::extract::Path<String>,
 ) -> HandlerResult {
     change(&gateway, MemberCommand::RemoveJoinToken(name.clone())).await?;
-    state::json(StatusCode::OK, &serde_json::json!({ "revoked": name }))
+    state::json(StatusCode::OK, &RevokedView { revoked: name })
 }
 
 /// `PUT /v1/nodes/{id}/drain`: the node takes no new calls, and gives up its vote and its blobs.

@@ -70,7 +70,7 @@ impl RouteKind {
             Some(rest) if rest.starts_with("calls") => Self::Calls,
             Some(rest) if rest.starts_with("state/") => Self::State,
             Some("locks" | "shards") => Self::State,
-            Some("nodes") => Self::Nodes,
+            Some("nodes" | "nodes/usage") => Self::Nodes,
             None if matches!(path, "/healthz" | "/readyz" | "/metrics") => Self::Watch,
             _ => Self::Other,
         }

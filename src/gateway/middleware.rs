@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use axum::Router;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
+use http::header::{HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderMap, Request, StatusCode};
 use tower::Service;
 
@@ -62,7 +63,7 @@ impl AdmittedRoutes {
     ) -> Response {
         let route = RouteKind::of(request.uri().path());
         let timed = self.metrics.begin(route);
-        let response = match self.admit(route, connection, &mut request) {
+        let mut response = match self.admit(route, connection, &mut request) {
             Err(refused) => {
                 if !refused.after.is_zero() {
                     tokio::time::sleep(refused.after).await;
@@ -74,6 +75,8 @@ impl AdmittedRoutes {
                 Err(never) => match never {},
             },
         };
+        // Outputs, values and files share the page's origin: a browser must not take them for code.
+        response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         timed.answered(response.status().as_u16());
         response
     }

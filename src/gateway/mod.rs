@@ -1,31 +1,8 @@
 //! The gateway: the HTTP API of a node, the same through any node.
 //!
-//! | path | methods |
-//! |---|---|
-//! | `/v1/functions` | GET (`?user=`) |
-//! | `/v1/functions/{user}/{name}` | GET, PUT (body: the module), DELETE |
-//! | `/v1/functions/{user}/{name}/invoke` | POST (body in, body out; `?async`) |
-//! | `/v1/calls` | GET (`?limit=`) |
-//! | `/v1/calls/{id}` | GET (`?wait=10s`), DELETE (cancels) |
-//! | `/v1/calls/{id}/output`, `/v1/calls/{id}/logs` | GET |
-//! | `/v1/calls/{id}/stdin` | PUT |
-//! | `/v1/state/{user}` | GET (`?prefix=&after=&limit=`) |
-//! | `/v1/state/{user}/{key}` | GET (`Range`; `?info`), PUT (body: the value; `?offset=`), DELETE |
-//! | `/v1/files/{user}/{path}` | GET (`Range`; `?after=&most=`, `?info`, `?usage`, `?pack`), PUT (body: the file; `?parents`, `?mode=&modified=`, `?folder`, `?link=`, `?unpack`), DELETE (`?recursive`), POST (`?rename=`, `?copy=`) |
-//! | `/v1/locks`, `/v1/shards` | GET |
-//! | `/v1/nodes`, `/v1/whoami` | GET |
-//! | `/v1/nodes/join` | POST (a node that shows a join token) |
-//! | `/v1/nodes/tokens`, `/v1/nodes/tokens/{name}` | GET, POST; DELETE |
-//! | `/v1/nodes/{id}`, `/v1/nodes/{id}/drain` | DELETE (`?force`); PUT, DELETE |
-//! | `/v1/nodes/self` | GET |
-//! | `/v1/users` | GET |
-//! | `/v1/users/{user}` | PUT (makes one), PATCH, DELETE |
-//! | `/v1/users/{user}/tokens` | POST (makes one), DELETE (revokes all) |
-//! | `/v1/users/{user}/tokens/{id}` | DELETE |
-//! | `/healthz`, `/readyz`, `/metrics` | GET |
-//!
-//! Who may use what is in the table of [`routes`]; [`access`] enforces it. Off loopback everything
-//! is HTTPS, and every request but those for health needs a token.
+//! The table in [`routes`] has all requests and who may use them; [`access`] enforces that, and
+//! [`openapi`] describes each. [`page`] is a client of these requests, for browsers. Off loopback
+//! everything is HTTPS, and every request for data needs a token.
 //!
 //! An error is answered as `{"error":{"code","detail","call"}}`; [`error`] has the table of codes
 //! and statuses. A request passes the [`server`] (connections, [`tls`]), the [`middleware`] (size
@@ -53,7 +30,10 @@ mod join;
 mod listening;
 pub mod metrics;
 pub mod middleware;
+mod monitor;
 mod nodes;
+mod openapi;
+mod page;
 mod query;
 mod rate;
 pub mod request;

@@ -17,11 +17,16 @@ pub async fn list(
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
     request::nothing(query.as_deref())?;
+    state::json(StatusCode::OK, &members(&gateway))
+}
+
+/// The members, as this node sees them.
+pub fn members(gateway: &GatewayState) -> NodesView {
     let handles = &gateway.handles;
     let peers = handles.net.peers().borrow().clone();
     let me = (handles.node, handles.incarnation);
     let (members, raft) = (handles.consensus.members(), handles.consensus.status());
-    state::json(StatusCode::OK, &NodesView::new(me, &members, &peers, &raft))
+    NodesView::new(me, &members, &peers, &raft)
 }
 
 /// `GET /healthz`: the process serves.

@@ -1,18 +1,21 @@
 //! Paths, methods, and who may use them.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::Router;
 use axum::handler::Handler;
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, any, on};
-use http::Uri;
+use http::{StatusCode, Uri};
 
 use super::access::{RouteAccess, UserDirectory, guard};
 use super::error::ApiError;
-use super::state::GatewayState;
-use super::{calls, certs, files, functions, invoke, join, nodes, schedules, users, values};
+use super::state::{self, GatewayState, HandlerResult};
+use super::{
+    calls, certs, files, functions, invoke, join, monitor, nodes, openapi, page, schedules, users,
+    values,
+};
 use crate::errno::Errno;
 
 /// A method of a path.
@@ -49,6 +52,8 @@ fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("GET", "/v1/calls/{id}/wanted", User, files::late::wanted),
         row("PUT", "/v1/calls/{id}/wanted/{part}", User, files::late::put),
         row("POST", "/v1/calls/{id}/wanted/{part}", User, files::late::offer),
+        row("GET", "/v1/calls/{id}/tree", User, monitor::tree),
+        row("GET", "/v1/jobs", User, monitor::jobs),
         row("GET", "/v1/state/{user}", User, values::list),
         row("GET", "/v1/state/{user}/{*key}", User, values::get),
         row("PUT", "/v1/state/{user}/{*key}", User, values::put),
@@ -72,6 +77,7 @@ fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("DELETE", "/v1/users/{user}/tokens", Admin, users::revoke_all),
         row("DELETE", "/v1/users/{user}/tokens/{token}", Admin, users::revoke),
         row("GET", "/v1/nodes", User, nodes::list),
+        row("GET", "/v1/nodes/usage", User, monitor::usage),
         row("POST", "/v1/nodes/join", Open, join::join),
         row("GET", "/v1/nodes/self", Admin, join::this),
         row("GET", "/v1/nodes/tokens", Admin, join::tokens),
@@ -86,7 +92,18 @@ fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("GET", "/metrics", Admin, nodes::metrics),
         row("GET", "/healthz", Open, nodes::health),
         row("GET", "/readyz", Open, nodes::ready),
+        row("GET", "/v1/openapi.json", Open, description),
+        row("GET", "/", Open, page::index),
+        row("GET", "/page/{file}", Open, page::file),
     ]
+}
+
+/// `GET /v1/openapi.json`: the table above, for tools.
+async fn description() -> HandlerResult {
+    static DOCUMENT: LazyLock<serde_json::Value> = LazyLock::new(|| {
+        openapi::document(table().iter().map(|row| (row.method, row.path, row.access)))
+    });
+    state::json(StatusCode::OK, &*DOCUMENT)
 }
 
 pub(super) fn row<S, T: 'static>(
@@ -155,7 +172,7 @@ async fn not_found(uri: Uri) -> Response {
 #[cfg(test)]
 mod tests {
     use axum::body::Body;
-    use http::{Request, StatusCode};
+    use http::Request;
     use http_body_util::BodyExt;
     use tokio::sync::watch;
     use tower::ServiceExt;
@@ -215,8 +232,17 @@ mod tests {
             let rows = table().into_iter().filter(|row| row.access == access);
             rows.map(|row| format!("{} {}", row.method, row.path)).collect()
         };
-        // Who joins shows a join token; the authority's certificate is not a secret.
-        let open = ["POST /v1/nodes/join", "GET /v1/certs/ca", "GET /healthz", "GET /readyz"];
+        // Who joins shows a join token; the authority's certificate is not a secret; the page and
+        // the description are the same for all clusters.
+        let open = [
+            "POST /v1/nodes/join",
+            "GET /v1/certs/ca",
+            "GET /healthz",
+            "GET /readyz",
+            "GET /v1/openapi.json",
+            "GET /",
+            "GET /page/{file}",
+        ];
         assert_eq!(of(RouteAccess::Open), open);
         let users = of(RouteAccess::User);
         for path in ["/v1/users", "/metrics"] {

@@ -14,6 +14,7 @@ use crate::id::{BlobHash, NodeId};
     Deserialize,
     serde::Serialize,
     serde::Deserialize,
+    schemars::JsonSchema,
     Clone,
     PartialEq,
     Eq,
@@ -130,7 +131,9 @@ pub struct UploadOptions {
 }
 
 /// What a function finds beside its limits. Kept as JSON, so that later versions may add to it.
-#[derive(serde::Serialize, serde::Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[derive(
+    serde::Serialize, serde::Deserialize, schemars::JsonSchema, Clone, PartialEq, Eq, Debug, Default,
+)]
 #[serde(default, deny_unknown_fields)]
 pub struct FunctionSettings {
     /// Variables of its environment.
@@ -160,7 +163,9 @@ pub struct FunctionSettings {
 }
 
 /// After what a call is tried again.
-#[derive(serde::Serialize, serde::Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(
+    serde::Serialize, serde::Deserialize, schemars::JsonSchema, Clone, Copy, PartialEq, Eq, Debug,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum RetryCause {
     /// It ended with an error, or with a result that is not 0.

@@ -57,6 +57,7 @@ impl std::fmt::Display for UserRole {
     Deserialize,
     serde::Serialize,
     serde::Deserialize,
+    schemars::JsonSchema,
     Clone,
     Copy,
     PartialEq,

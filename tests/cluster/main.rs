@@ -23,6 +23,7 @@ mod files;
 mod hostile;
 mod http;
 mod jobs;
+mod monitor;
 mod network;
 mod peers;
 mod state_large;

@@ -8,7 +8,7 @@ use super::{ROOT, Source, assert_none, files, is_program};
 /// What pages name files below.
 const FOLDERS: [&str; 7] = ["src/", "tests/", "scripts/", "sdk/", "examples/", "cluster/", "docs/"];
 /// Requests outside of `/v1/`.
-const WATCHED: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
+const WATCHED: [&str; 5] = ["/healthz", "/readyz", "/metrics", "/", "/page/{file}"];
 
 fn pages() -> Vec<Source> {
     files("", &["md"])

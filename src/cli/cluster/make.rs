@@ -8,7 +8,7 @@ use super::layout::ClusterDirectory;
 use crate::cli::cert;
 use crate::cli::exit::{CliError, ExitCodes};
 use crate::cli::secret;
-use crate::config::{ClusterConfig, NodeAddress, NodeOptions, pem};
+use crate::config::{ClusterConfig, NodeAddress, NodeOptions, OtlpEndpoint, pem};
 use crate::id::{ClusterId, NodeId};
 use crate::wire::members::TokenHash;
 use crate::wire::token;
@@ -98,6 +98,23 @@ fn share_authority(layout: &ClusterDirectory, certs: &Path) -> Result<(), CliErr
 pub fn keep_options(layout: &ClusterDirectory, file: &Path) -> Result<(), CliError> {
     let (_, text) = NodeOptions::load_with_text(file).map_err(|error| usage(error.to_string()))?;
     write_whole(&layout.options(), text.as_bytes())
+}
+
+/// Sets `monitor.otlp` in the settings that are kept.
+pub fn keep_collector(layout: &ClusterDirectory, collector: &OtlpEndpoint) -> Result<(), CliError> {
+    let path = layout.options();
+    let text = match path.exists() {
+        true => NodeOptions::load_with_text(&path).map_err(|error| usage(error.to_string()))?.1,
+        false => String::new(),
+    };
+    let mut options: toml::Table =
+        text.parse().map_err(|error| usage(format!("{}: {error}", path.display())))?;
+    if let toml::Value::Table(monitor) =
+        options.entry("monitor").or_insert(toml::Table::new().into())
+    {
+        monitor.insert("otlp".to_owned(), collector.url().as_str().into());
+    }
+    write_whole(&path, options.to_string().as_bytes())
 }
 
 /// Says what of the request does not fit the cluster that is there.

@@ -17,7 +17,7 @@ use super::{status, taken};
 use crate::cli::exit::CliError;
 use crate::cli::progress::Progress;
 use crate::cli::{GlobalArgs, hint, out};
-use crate::config::{ClusterConfig, MAX_NODES};
+use crate::config::{ClusterConfig, MAX_NODES, OtlpEndpoint};
 use crate::id::NodeId;
 use crate::telemetry::LogFormat;
 
@@ -59,6 +59,10 @@ pub struct UpArgs {
     /// Settings of the components, for this start and later ones; `faasm settings` prints all.
     #[arg(long, value_name = "FILE")]
     options: Option<PathBuf>,
+    /// Send traces to this collector, by OTLP over HTTP, as in localhost:4318; kept with the
+    /// settings.
+    #[arg(long, value_name = "URL")]
+    otlp: Option<OtlpEndpoint>,
     /// How log lines look.
     #[arg(long, value_name = "FORMAT", ignore_case = true, default_value_t)]
     log: LogFormat,
@@ -71,7 +75,7 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory, args: &UpArgs) -> Re
     let _lock = layout.lock()?;
     let config = prepare(layout, args)?;
     let before = status::all(layout, &config);
-    if args.options.is_some() && before.iter().any(|node| node.up) {
+    if (args.options.is_some() || args.otlp.is_some()) && before.iter().any(|node| node.up) {
         out::note("faasm: warning: nodes that run keep their settings until `faasm cluster down`");
     }
     if before.iter().all(status::LocalNodeStatus::is_settled) {
@@ -100,6 +104,9 @@ fn prepare(layout: &ClusterDirectory, args: &UpArgs) -> Result<ClusterConfig, Cl
     let (nodes, file) = (args.nodes.map(usize::from), args.config.as_deref());
     if let Some(options) = &args.options {
         make::keep_options(layout, options)?;
+    }
+    if let Some(collector) = &args.otlp {
+        make::keep_collector(layout, collector)?;
     }
     let config = if layout.config().exists() {
         let config = layout.load()?;
@@ -305,10 +312,17 @@ fn tail(path: &Path, from: u64) -> String {
 }
 
 fn next_steps() -> String {
-    let steps =
-        ["upload alice/hello hello.wasm", "invoke alice/hello --input world", "cluster down"];
+    let steps = [
+        "upload alice/hello hello.wasm",
+        "invoke alice/hello --input world",
+        "top",
+        "cluster down",
+    ];
     let lines: Vec<String> = path_to_faasm().into_iter().chain(steps.map(hint::command)).collect();
-    format!("\nNext:\n  {}", lines.join("\n  "))
+    format!(
+        "\nOpen one of the HTTP addresses in a browser to watch the cluster.\n\nNext:\n  {}",
+        lines.join("\n  ")
+    )
 }
 
 /// The line that lets a shell find this binary, if it finds no `faasm`.

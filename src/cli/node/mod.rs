@@ -15,7 +15,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use super::cluster::layout::ClusterDirectory;
 use super::exit::{CliError, ExitCodes};
 use super::{GlobalArgs, address, hint};
-use crate::config::{ClusterConfig, NodeConfig, NodeOptions};
+use crate::config::{ClusterConfig, NodeConfig, NodeOptions, OtlpEndpoint};
 use crate::id::NodeId;
 use crate::node::{Node, NodeEnding};
 use crate::telemetry::{self, LogFormat};
@@ -72,6 +72,9 @@ pub struct NodeArgs {
     /// Settings of the components, where they differ from the defaults that `faasm settings` prints.
     #[arg(long, value_name = "FILE")]
     options: Option<PathBuf>,
+    /// Send traces to this collector, by OTLP over HTTP, as in localhost:4318.
+    #[arg(long, value_name = "URL")]
+    otlp: Option<OtlpEndpoint>,
     /// Leave the session of the process that started it (`faasm cluster up` does).
     #[arg(long, hide = true)]
     detach: bool,
@@ -117,10 +120,11 @@ fn config(globals: &GlobalArgs, args: &NodeArgs) -> Result<NodeConfig, CliError>
         (Some(file), Some(id)) => (configured(file, id)?, id),
         _ => at_home(globals, args, &home::NodeDirectory::new(&data_dir))?,
     };
-    let options = match &args.options {
+    let mut options = match &args.options {
         None => NodeOptions::default(),
         Some(file) => NodeOptions::load(file).map_err(|error| usage(error.to_string()))?,
     };
+    options.monitor.otlp = args.otlp.clone().or(options.monitor.otlp);
     Ok(NodeConfig { cluster, node, data_dir, options })
 }
 

@@ -1,0 +1,143 @@
+//! The views of one call: its tree on a timeline, the traffic of a job, its log.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
+use std::ops::Range;
+use std::time::Duration;
+
+use super::frame::LineTone::{Failed, Heading, Plain};
+use super::frame::{TopFrame, span_end, span_status};
+use crate::api::monitor::{MatrixView, SpanView, SpansView};
+use crate::cli::client::{ClientRequest, ClusterClient};
+use crate::cli::exit::CliError;
+use crate::cli::table::{micros, size};
+use crate::id::CallId;
+
+/// Columns of a timeline's row beside the name and the bar.
+const BESIDE: usize = 36;
+/// Deeper calls are indented no further.
+const MAX_INDENT: usize = 16;
+/// Columns of a cell of the matrix that shows a number.
+const CELL: usize = 9;
+/// From nothing to the most, for cells that have no room for a number.
+const SHADES: [char; 5] = ['·', '░', '▒', '▓', '█'];
+/// How long the log of a running call is read for one frame.
+const LOG_TIME: Duration = Duration::from_secs(1);
+/// The most of a log that is read: the largest that an upload can allow.
+const LOG_BYTES: u64 = 64 << 20;
+/// Its last lines that are shown.
+const LOG_LINES: usize = 1000;
+
+/// The tree that a call is in.
+pub fn tree(
+    frame: &mut TopFrame,
+    client: &ClusterClient,
+    call: CallId,
+    width: usize,
+) -> Result<(), CliError> {
+    let view: SpansView = client.json(ClientRequest::get(&format!("/v1/calls/{call}/tree")))?;
+    frame.line(Heading, &format!("{call}: {} of {} calls", view.spans.len(), view.total));
+    if !view.silent.is_empty() {
+        frame.line(Failed, &format!("No answer from {}.", view.silent.join(", ")));
+    }
+    let id = call.to_string();
+    if let Some(error) =
+        view.spans.iter().rfind(|span| span.call == id).and_then(|span| span.error.as_ref())
+    {
+        frame.line(Failed, &error.detail);
+    }
+    frame.line(Plain, "");
+    timeline(frame, &view, width);
+    if let Some(traffic) = &view.traffic {
+        matrix(frame, traffic, width);
+    }
+    Ok(())
+}
+
+fn timeline(frame: &mut TopFrame, view: &SpansView, width: usize) {
+    let from = view.spans.iter().map(|span| span.times.accepted_us).min().unwrap_or(0);
+    let to = view.spans.iter().map(|span| span_end(span, view.now_us)).max().unwrap_or(0);
+    let names = view.spans.iter().map(|span| name(span).len()).max().unwrap_or(0);
+    let columns = width.saturating_sub(names + BESIDE).max(10);
+    let rows = depth_first(&view.spans).into_iter().map(|span| {
+        let (status, tone) = span_status(span);
+        let time = span.times.accepted_us..span_end(span, view.now_us);
+        let took = micros(time.end - time.start);
+        let cells = [name(span), span.node.clone(), status, took, bar(time, from..to, columns)];
+        (cells, tone, span.call.as_str())
+    });
+    let axis = format!("0{:>rest$}", micros(to - from), rest = columns - 1);
+    frame.table(["CALL", "NODE", "STATUS", "TIME", &axis], rows, "No spans.");
+}
+
+fn name(span: &SpanView) -> String {
+    let name = span.rank.map_or_else(|| span.function.clone(), |rank| format!("rank {rank}"));
+    " ".repeat((span.depth as usize).min(MAX_INDENT)) + &name
+}
+
+/// Each call before its children. Calls whose parent is missing count as roots.
+fn depth_first(spans: &[SpanView]) -> Vec<&SpanView> {
+    let known: BTreeSet<_> = spans.iter().map(|span| &span.call).collect();
+    let mut sorted: Vec<_> = spans.iter().collect();
+    sorted.sort_by_key(|span| span.rank);
+    let mut children = BTreeMap::<_, Vec<_>>::new();
+    for span in sorted.into_iter().rev() {
+        let parent = span.parent.as_ref().filter(|parent| known.contains(parent));
+        children.entry(parent).or_default().push(span);
+    }
+    let mut next = children.remove(&None).unwrap_or_default();
+    let mut ordered = Vec::new();
+    while let Some(span) = next.pop() {
+        ordered.push(span);
+        next.extend(children.remove(&Some(&span.call)).unwrap_or_default());
+    }
+    ordered
+}
+
+/// A part of the whole time; the shortest still has a column.
+fn bar(part: Range<u64>, whole: Range<u64>, columns: usize) -> String {
+    let length = (whole.end - whole.start).max(1) as f64;
+    let column = |at: u64| ((at - whole.start) as f64 / length * columns as f64).round() as usize;
+    let first = column(part.start).min(columns - 1);
+    " ".repeat(first) + &"━".repeat((column(part.end) - first).max(1))
+}
+
+fn matrix(frame: &mut TopFrame, traffic: &MatrixView, width: usize) {
+    let sent: BTreeMap<_, _> =
+        traffic.cells.iter().map(|cell| ((cell.from, cell.to), cell.bytes)).collect();
+    let most = sent.values().copied().max().unwrap_or(0).max(1);
+    let ranks: Vec<u64> =
+        (0..traffic.ranks.into()).step_by(traffic.group.max(1) as usize).collect();
+    let has_room = (ranks.len() + 1) * CELL <= width;
+    let heading = match has_room {
+        true => ranks.iter().map(|to| format!("{to:>CELL$}")).collect::<Vec<_>>().concat(),
+        false => format!("receivers in the same order; █ is {}", size(most)),
+    };
+    frame.line(Heading, &format!("FROM\\TO {heading}"));
+    for &from in &ranks {
+        let cells = ranks.iter().map(|&to| match (sent.get(&(from, to)), has_room) {
+            (Some(&bytes), true) => format!("{:>CELL$}", size(bytes)),
+            (None, true) => format!("{:>CELL$}", SHADES[0]),
+            (Some(&bytes), false) => SHADES[1 + (bytes * 3 / most) as usize].to_string(),
+            (None, false) => SHADES[0].to_string(),
+        });
+        frame.line(Plain, &format!("{from:>7} {}", cells.collect::<String>()));
+    }
+}
+
+/// The end of what a call has written so far.
+pub fn log(frame: &mut TopFrame, client: &ClusterClient, call: CallId) -> Result<(), CliError> {
+    let path = format!("/v1/calls/{call}/logs?follow");
+    let reply = client.open(ClientRequest { within: LOG_TIME, ..ClientRequest::get(&path) })?;
+    let mut bytes = Vec::new();
+    // The log of a running call has no end: the deadline ends the reading, and what came stays.
+    let is_whole = reply.body.take(LOG_BYTES).read_to_end(&mut bytes).is_ok();
+    let text = String::from_utf8_lossy(&bytes);
+    let last: Vec<_> = text.lines().rev().take(LOG_LINES).collect();
+    for line in last.into_iter().rev() {
+        frame.line(Plain, &console::strip_ansi_codes(line));
+    }
+    let state = if is_whole { "End of" } else { "Following" };
+    frame.line(Heading, &format!("{state} the log of {call}"));
+    Ok(())
+}

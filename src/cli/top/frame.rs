@@ -1,0 +1,85 @@
+//! What a view shows, as lines without a control character.
+
+use crate::api::monitor::SpanView;
+use crate::cli::table::TextTable;
+use crate::id::CallId;
+
+/// How a line stands out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LineTone {
+    Plain,
+    Heading,
+    Alive,
+    Failed,
+}
+
+/// One line.
+pub struct FrameLine {
+    pub text: String,
+    pub tone: LineTone,
+    /// What Enter opens.
+    pub call: Option<CallId>,
+}
+
+/// A row of a table: its cells, its tone, and the id of its call or nothing.
+pub type FrameRow<'a, const N: usize> = ([String; N], LineTone, &'a str);
+
+/// All lines of a view.
+#[derive(Default)]
+pub struct TopFrame {
+    pub lines: Vec<FrameLine>,
+}
+
+impl TopFrame {
+    /// Adds a line. What users wrote must not steer the terminal.
+    pub fn line(&mut self, tone: LineTone, text: &str) {
+        self.lines.push(FrameLine { text: text.replace(char::is_control, " "), tone, call: None });
+    }
+
+    /// Adds a table and an empty line; `empty` stands for a table without rows.
+    pub fn table<'a, const N: usize>(
+        &mut self,
+        headings: [&str; N],
+        rows: impl IntoIterator<Item = FrameRow<'a, N>>,
+        empty: &str,
+    ) {
+        let mut table = TextTable::bare();
+        table.row(headings.map(str::to_owned));
+        let mut marks = vec![(LineTone::Heading, None)];
+        for (cells, tone, call) in rows {
+            table.row(cells);
+            marks.push((tone, call.parse().ok()));
+        }
+        if marks.len() == 1 {
+            self.line(LineTone::Plain, empty);
+        } else {
+            for (text, (tone, call)) in table.to_string().lines().zip(marks) {
+                let text = console::strip_ansi_codes(text).into_owned();
+                self.lines.push(FrameLine { text, tone, call });
+            }
+        }
+        self.line(LineTone::Plain, "");
+    }
+}
+
+/// How a call is doing, from its phase, its result and the name of its error.
+pub fn status(phase: &str, result: Option<u8>, error: Option<&str>) -> (String, LineTone) {
+    match (result, error) {
+        (_, Some(error)) => (error.to_owned(), LineTone::Failed),
+        (Some(0), _) => ("ok".to_owned(), LineTone::Plain),
+        (Some(result), _) => (format!("returned {result}"), LineTone::Failed),
+        (None, None) => (phase.to_owned(), LineTone::Alive),
+    }
+}
+
+/// The same of a span.
+pub fn span_status(span: &SpanView) -> (String, LineTone) {
+    let error = span.error.as_ref().map(|error| error.code.as_str());
+    status(span.waits_in.as_deref().unwrap_or(&span.phase), span.result, error)
+}
+
+/// When a span ended, or now if it has not; never before it began.
+pub fn span_end(span: &SpanView, now_us: u64) -> u64 {
+    let end = if span.times.ended_us == 0 { now_us } else { span.times.ended_us };
+    end.max(span.times.accepted_us)
+}

@@ -1,0 +1,68 @@
+//! `faasm top`: what the page shows, in a terminal.
+//!
+//! `views` and `call` turn answers of the cluster into the lines of a `frame`; `terminal` draws
+//! these and reads keys.
+
+mod call;
+mod frame;
+mod terminal;
+mod views;
+
+use std::io::{IsTerminal, stdin, stdout};
+use std::time::Duration;
+
+use clap::Args;
+
+use self::views::{TABS, TopView};
+use super::client::{ClientRequest, ClusterClient};
+use super::exit::CliError;
+use super::{GlobalArgs, out};
+use crate::config::units::parse_duration;
+use crate::id::CallId;
+
+/// Columns when the output is not a terminal.
+const PLAIN_WIDTH: usize = 120;
+/// Shortest pause between two refreshes: each one asks all nodes.
+const SHORTEST: Duration = Duration::from_millis(100);
+
+/// Arguments of `faasm top`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  faasm top
+  faasm top --once
+  faasm top 0123456789abcdef0123456789abcdef
+
+Keys: 1 to 5 or Tab choose a view, the arrows or j and k a line; Enter opens a call, l its log, Esc
+goes back, Space pauses, q ends. With --json it prints the usage of the nodes, or the call's tree.")]
+pub struct TopArgs {
+    /// Begin with this call: its tree on a timeline, and of a job who sent how much to whom.
+    call: Option<CallId>,
+    /// Print all views once, as without a terminal.
+    #[arg(long)]
+    once: bool,
+    /// The pause between two refreshes.
+    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse_duration)]
+    interval: Duration,
+}
+
+/// Runs `faasm top`.
+pub fn run(globals: &GlobalArgs, args: &TopArgs) -> Result<(), CliError> {
+    let client = ClusterClient::find(globals)?;
+    if globals.json {
+        let tree = args.call.map(|call| format!("/v1/calls/{call}/tree"));
+        let request = ClientRequest::get(tree.as_deref().unwrap_or("/v1/nodes/usage"));
+        return out::json(&client.json::<serde_json::Value>(request)?);
+    }
+    let call = args.call.map(TopView::Call);
+    let is_dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
+    if !args.once && !is_dumb && stdin().is_terminal() && stdout().is_terminal() {
+        let first = call.unwrap_or(TopView::Overview);
+        return terminal::watch(client, first, args.interval.max(SHORTEST));
+    }
+    let views = call.map_or(TABS.map(|(view, _)| view).to_vec(), |call| vec![call]);
+    for view in views {
+        view.load(&client, PLAIN_WIDTH)?.lines.iter().try_for_each(|line| out::line(&line.text))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,163 @@
+//! The views of the cluster as a whole.
+
+use std::collections::BTreeMap;
+
+use super::call;
+use super::frame::LineTone::{Alive, Failed, Heading, Plain};
+use super::frame::{FrameRow, TopFrame, span_end, span_status, status};
+use crate::api::calls::{CallsView, FunctionsView, SummaryView};
+use crate::api::monitor::{ClusterUsageView, NodeUsageView, SpansView};
+use crate::api::values::{LocksView, ShardsView};
+use crate::cli::client::{ClientRequest, ClusterClient};
+use crate::cli::exit::CliError;
+use crate::cli::table::{micros, or_dash, size};
+use crate::id::CallId;
+
+/// What is looked at.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TopView {
+    Overview,
+    Jobs,
+    Functions,
+    State,
+    Locks,
+    Call(CallId),
+    Log(CallId),
+}
+
+/// The views that have a key, with their names.
+pub const TABS: [(TopView, &str); 5] = [
+    (TopView::Overview, "Nodes and calls"),
+    (TopView::Jobs, "Jobs"),
+    (TopView::Functions, "Functions"),
+    (TopView::State, "State"),
+    (TopView::Locks, "Locks"),
+];
+
+impl TopView {
+    /// Asks the cluster, and lays the answers out for so many columns.
+    pub fn load(self, client: &ClusterClient, width: usize) -> Result<TopFrame, CliError> {
+        let get = ClientRequest::get;
+        let mut frame = TopFrame::default();
+        match self {
+            Self::Overview => overview(&mut frame, client)?,
+            Self::Jobs => jobs(&mut frame, &client.json(get("/v1/jobs?limit=100"))?),
+            Self::Functions => functions(&mut frame, &client.json(get("/v1/functions"))?),
+            Self::State => shards(&mut frame, &client.json(get("/v1/shards"))?),
+            Self::Locks => locks(&mut frame, &client.json(get("/v1/locks"))?),
+            Self::Call(id) => call::tree(&mut frame, client, id, width)?,
+            Self::Log(id) => call::log(&mut frame, client, id)?,
+        }
+        Ok(frame)
+    }
+}
+
+fn overview(frame: &mut TopFrame, client: &ClusterClient) -> Result<(), CliError> {
+    let get = ClientRequest::get;
+    let view: ClusterUsageView = client.json(get("/v1/nodes/usage"))?;
+    let up = view.nodes.iter().filter(|node| node.usage.is_some()).count();
+    frame.line(Heading, &format!("{}: {up} of {} nodes up", view.cluster, view.nodes.len()));
+    frame.line(Plain, "");
+    let headings = ["NODE", "STATE", "CPU", "MEMORY", "DISK", "ALIVE", "QUEUED", "CALLS/S"];
+    frame.table(headings, view.nodes.iter().map(node_row), "No nodes are known yet.");
+    let mut living: CallsView = client.json(get("/v1/calls?phase=queued,running&limit=100"))?;
+    // That list has the node that answers for a call, which need not be the one that runs it.
+    for placed in client.json::<CallsView>(get("/v1/calls"))?.calls {
+        if let Some(call) = living.calls.iter_mut().find(|call| call.call == placed.call) {
+            call.node = placed.node;
+        }
+    }
+    let ended: CallsView = client.json(get("/v1/calls?phase=done&limit=30"))?;
+    let rows = living.calls.iter().chain(&ended.calls).map(|call| call_row(call, view.now_us));
+    frame.table(["FUNCTION", "STATUS", "NODE", "AGE", "CALL"], rows, "No calls lately.");
+    Ok(())
+}
+
+fn node_row(node: &NodeUsageView) -> FrameRow<'_, 8> {
+    let usage = node.usage.as_ref();
+    let (state, tone) = match usage {
+        None => ("down", Failed),
+        Some(_) if node.member.draining => ("draining", Plain),
+        Some(_) if node.member.leader => ("leader", Plain),
+        Some(_) => ("up", Plain),
+    };
+    let share = |used: u64, all: u64| format!("{}% of {}", used * 100 / all.max(1), size(all));
+    let cells = [
+        node.member.node.clone(),
+        state.to_owned(),
+        or_dash(usage.and_then(|usage| usage.cpu_percent.last()).map(|cpu| format!("{cpu}%"))),
+        or_dash(usage.map(|usage| share(usage.memory_used, usage.memory_total))),
+        or_dash(usage.map(|usage| share(usage.disk_used, usage.disk_total))),
+        or_dash(usage.map(|usage| usage.live)),
+        or_dash(usage.map(|usage| usage.queued)),
+        or_dash(usage.and_then(|usage| usage.calls_per_s.last())),
+    ];
+    (cells, tone, "")
+}
+
+fn call_row(call: &SummaryView, now_us: u64) -> FrameRow<'_, 5> {
+    let result = call.result.and_then(|result| u8::try_from(result).ok());
+    let (status, tone) = status(&call.phase, result, call.error.as_deref());
+    let age = micros(now_us.saturating_sub(call.since_us));
+    ([call.function.clone(), status, call.node.clone(), age, call.call.clone()], tone, &call.call)
+}
+
+fn jobs(frame: &mut TopFrame, view: &SpansView) {
+    let rows = view.spans.iter().map(|job| {
+        let (status, tone) = span_status(job);
+        let time = micros(span_end(job, view.now_us) - job.times.accepted_us);
+        let cells = [job.function.clone(), status, or_dash(job.ranks), time, job.call.clone()];
+        (cells, tone, job.call.as_str())
+    });
+    frame.table(["PROGRAM", "STATUS", "RANKS", "TIME", "JOB"], rows, "No MPI jobs lately.");
+}
+
+fn functions(frame: &mut TopFrame, view: &FunctionsView) {
+    let rows = view.functions.iter().map(|function| {
+        let cells = [
+            function.function.clone(),
+            function.version.to_string(),
+            size(function.size),
+            size(function.limits.memory),
+            function.policy.clone(),
+        ];
+        (cells, Plain, "")
+    });
+    frame.table(["FUNCTION", "VERSION", "SIZE", "MEMORY", "POLICY"], rows, "No functions.");
+}
+
+/// Shards that are on the same nodes share a row.
+fn shards(frame: &mut TopFrame, view: &ShardsView) {
+    let mut groups = BTreeMap::<_, Vec<String>>::new();
+    for shard in &view.shards {
+        let mut in_sync = shard.in_sync.clone();
+        in_sync.sort();
+        let lacking = shard.targets.iter().filter(|node| !in_sync.contains(node)).count();
+        let group = groups.entry((shard.owner.clone(), in_sync.join(","), lacking));
+        group.or_default().push(shard.shard.to_string());
+    }
+    let rows = groups.into_iter().map(|((owner, in_sync, lacking), shards)| {
+        let count = shards.len().to_string();
+        let tone = if lacking > 0 { Failed } else { Plain };
+        ([owner, in_sync, lacking.to_string(), count, shards.join(",")], tone, "")
+    });
+    frame.table(["OWNER", "IN SYNC", "LACKING", "COUNT", "SHARDS"], rows, "No shards yet.");
+}
+
+fn locks(frame: &mut TopFrame, view: &LocksView) {
+    let mut rows = Vec::new();
+    for lock in &view.locks {
+        let value = format!("{}/{}", lock.user, lock.key);
+        for holder in &lock.holders {
+            let state = format!("holds to {}", lock.mode);
+            let cells = [value.clone(), state, holder.node.clone(), holder.call.clone()];
+            rows.push((cells, Plain, holder.call.as_str()));
+        }
+        for waiter in &lock.waiters {
+            let state = format!("└ waits to {}", waiter.mode);
+            let cells = [String::new(), state, waiter.node.clone(), waiter.call.clone()];
+            rows.push((cells, Alive, waiter.call.as_str()));
+        }
+    }
+    frame.table(["LOCK", "STATE", "NODE", "CALL"], rows, "No global lock is held.");
+}

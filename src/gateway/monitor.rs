@@ -1,0 +1,102 @@
+//! What the page and `faasm top` watch: trees of calls, jobs, and the usage of nodes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::extract::{RawQuery, State};
+use http::StatusCode;
+use http::request::Parts;
+
+use super::access::RequestPrincipal;
+use super::error::ApiError;
+use super::state::{self, GatewayState, HandlerResult};
+use super::{extract, nodes, query, request};
+use crate::api::monitor::{ClusterUsageView, NodeUsageView, SpansView};
+use crate::clock::now_us;
+use crate::errno::Errno;
+use crate::id::Name;
+use crate::wire::monitor::{SpanQuery, SpanSubject};
+
+/// Spans of an answer when the request does not say.
+const DEFAULT_SPANS: u32 = 1000;
+/// Most spans of an answer: about what one message between nodes holds.
+const MAX_SPANS: u32 = 5000;
+
+/// `GET /v1/calls/{id}/tree`: the tree that a call is in.
+pub async fn tree(
+    State(gateway): State<Arc<GatewayState>>,
+    principal: RequestPrincipal,
+    mut head: Parts,
+) -> HandlerResult {
+    let call = extract::call_id(&mut head, &()).await?;
+    let view = spans(&gateway, &principal, SpanSubject::Tree(call), head.uri.query()).await?;
+    if view.spans.is_empty() && view.silent.is_empty() {
+        let detail = format!(
+            "no node has spans of a call {call}: it has not begun, newer ones took their place, or \
+             its nodes were restarted"
+        );
+        return Err(ApiError::new(Errno::NoEnt, detail));
+    }
+    state::json(StatusCode::OK, &view)
+}
+
+/// `GET /v1/jobs`: MPI jobs that live or have ended lately.
+pub async fn jobs(
+    State(gateway): State<Arc<GatewayState>>,
+    principal: RequestPrincipal,
+    RawQuery(query): RawQuery,
+) -> HandlerResult {
+    let view = spans(&gateway, &principal, SpanSubject::Jobs, query.as_deref()).await?;
+    state::json(StatusCode::OK, &view)
+}
+
+/// `GET /v1/nodes/usage`: the members with their load, memory and disk.
+pub async fn usage(
+    State(gateway): State<Arc<GatewayState>>,
+    RawQuery(query): RawQuery,
+) -> HandlerResult {
+    request::nothing(query.as_deref())?;
+    let answers = gateway.handles.monitor.usage().await.into_iter();
+    let mut usage: BTreeMap<_, _> = answers.map(|(node, used)| (node.to_string(), used)).collect();
+    let members = nodes::members(&gateway);
+    let nodes = members.nodes.into_iter();
+    let nodes = nodes.map(|member| NodeUsageView { usage: usage.remove(&member.node), member });
+    let view = ClusterUsageView {
+        cluster: gateway.handles.cluster.to_string(),
+        answered_by: members.answered_by,
+        now_us: now_us(),
+        nodes: nodes.collect(),
+    };
+    state::json(StatusCode::OK, &view)
+}
+
+/// The spans of a subject that the caller may see.
+async fn spans(
+    gateway: &GatewayState,
+    principal: &RequestPrincipal,
+    subject: SpanSubject,
+    parameters: Option<&str>,
+) -> Result<SpansView, ApiError> {
+    let query = SpanQuery {
+        subject,
+        user: principal.only().map(Name::to_string),
+        since_us: principal.only().map_or(0, |_| principal.since_ms * 1000),
+        most: limit(parameters)?,
+    };
+    let spans = gateway.handles.monitor.spans(query).await;
+    Ok(SpansView::new(spans.found, &spans.silent, now_us()))
+}
+
+fn limit(parameters: Option<&str>) -> Result<u32, ApiError> {
+    let mut most = DEFAULT_SPANS;
+    for (name, value) in query::parse(parameters)? {
+        match name.as_str() {
+            "limit" => most = value.parse().unwrap_or(0),
+            _ => return Err(query::unknown(&name, "limit")),
+        }
+    }
+    match (1..=MAX_SPANS).contains(&most) {
+        true => Ok(most),
+        false => Err(query::bad("limit", format!("1 to {MAX_SPANS} are allowed"))),
+    }
+}

@@ -1,0 +1,180 @@
+//! Builds OpenAPI's description of one operation.
+
+use std::collections::BTreeMap;
+
+use schemars::{JsonSchema, SchemaGenerator};
+use serde_json::{Value, json};
+
+/// The media type of plain bytes.
+pub const BYTES: &str = "application/octet-stream";
+/// The media type of text.
+pub const TEXT: &str = "text/plain";
+const JSON: &str = "application/json";
+
+/// What a query parameter holds.
+#[derive(Clone, Copy)]
+pub enum ParameterKind {
+    Text,
+    /// Text, and the parameter may be repeated.
+    Texts,
+    Number,
+    /// On if it is there, unless it is `false`.
+    Switch,
+    Size,
+    Time,
+    OneOf(&'static [&'static str]),
+}
+
+impl ParameterKind {
+    fn schema(self) -> Value {
+        match self {
+            Self::Text => json!({ "type": "string" }),
+            Self::Texts => json!({ "type": "array", "items": { "type": "string" } }),
+            Self::Number => json!({ "type": "integer", "minimum": 0 }),
+            Self::Switch => json!({ "type": "boolean" }),
+            Self::Size => json!({ "type": "string", "examples": ["64MiB"] }),
+            Self::Time => json!({ "type": "string", "examples": ["10s"] }),
+            Self::OneOf(words) => json!({ "type": "string", "enum": words }),
+        }
+    }
+}
+
+/// Operations by their request, as in `GET /v1/calls`, and the schemas that they refer to.
+pub struct OperationSet {
+    pub schemas: SchemaGenerator,
+    /// The group of the operations that are added next.
+    pub tag: &'static str,
+    operations: BTreeMap<String, Value>,
+}
+
+impl OperationSet {
+    pub fn new(schemas: SchemaGenerator) -> Self {
+        Self { schemas, tag: "", operations: BTreeMap::new() }
+    }
+
+    /// Begins an operation. Generated clients name their methods after `id`.
+    pub fn add(&mut self, request: &str, id: &str, summary: &str) -> OperationBuilder<'_> {
+        let new =
+            json!({ "operationId": id, "summary": summary, "tags": [self.tag], "parameters": [] });
+        let operation = self.operations.entry(request.to_owned()).or_insert(new);
+        OperationBuilder { operation, schemas: &mut self.schemas, status: String::new() }
+    }
+
+    /// The operation of a request; null if there is none.
+    pub fn take(&mut self, request: &str) -> Value {
+        self.operations.remove(request).unwrap_or_default()
+    }
+}
+
+/// Adds to an operation.
+pub struct OperationBuilder<'a> {
+    operation: &'a mut Value,
+    schemas: &'a mut SchemaGenerator,
+    /// Of the response that was added last.
+    status: String,
+}
+
+impl OperationBuilder<'_> {
+    /// Adds what several operations share.
+    pub fn with(&mut self, shared: fn(&mut OperationBuilder<'_>)) -> &mut Self {
+        shared(self);
+        self
+    }
+
+    /// A query parameter.
+    pub fn query(&mut self, name: &str, kind: ParameterKind, about: &str) -> &mut Self {
+        self.parameter(name, about, json!({ "in": "query", "schema": kind.schema() }))
+    }
+
+    /// A query parameter that must be there.
+    pub fn required(&mut self, name: &str, about: &str) -> &mut Self {
+        let schema = ParameterKind::Text.schema();
+        self.parameter(name, about, json!({ "in": "query", "required": true, "schema": schema }))
+    }
+
+    /// A header of the request.
+    pub fn header(&mut self, name: &str, about: &str) -> &mut Self {
+        let schema = ParameterKind::Text.schema();
+        self.parameter(name, about, json!({ "in": "header", "schema": schema }))
+    }
+
+    /// A header of the request that holds JSON.
+    pub fn json_header<T: JsonSchema>(&mut self, name: &str, about: &str) -> &mut Self {
+        let content = self.schemas.subschema_for::<T>();
+        let schema =
+            json!({ "type": "string", "contentMediaType": JSON, "contentSchema": content });
+        self.parameter(name, about, json!({ "in": "header", "schema": schema }))
+    }
+
+    /// The request's body is bytes.
+    pub fn body(&mut self, about: &str) -> &mut Self {
+        let content = json!({ BYTES: { "schema": raw_schema(BYTES) } });
+        self.operation["requestBody"] = json!({ "description": about, "content": content });
+        self
+    }
+
+    /// The request's body is JSON.
+    pub fn json_body<T: JsonSchema>(&mut self) -> &mut Self {
+        let content = json!({ JSON: { "schema": self.schemas.subschema_for::<T>() } });
+        self.operation["requestBody"] = json!({ "required": true, "content": content });
+        self
+    }
+
+    /// The usual response: 200 with JSON.
+    pub fn returns<T: JsonSchema>(&mut self) -> &mut Self {
+        self.response(200, "Success.").json::<T>()
+    }
+
+    /// Begins a response; the methods below add to it.
+    pub fn response(&mut self, status: u16, about: &str) -> &mut Self {
+        self.status = status.to_string();
+        self.last_response()["description"] = json!(about);
+        self
+    }
+
+    /// The response can be this JSON.
+    pub fn json<T: JsonSchema>(&mut self) -> &mut Self {
+        let new = self.schemas.subschema_for::<T>().to_value();
+        let schema = &mut self.last_response()["content"][JSON]["schema"];
+        match schema.get_mut("anyOf").and_then(Value::as_array_mut) {
+            Some(others) => others.push(new),
+            None => {
+                *schema = if schema.is_null() { new } else { json!({ "anyOf": [schema, new] }) }
+            }
+        }
+        self
+    }
+
+    /// The response can be of this media type.
+    pub fn raw(&mut self, media: &str) -> &mut Self {
+        self.last_response()["content"][media]["schema"] = raw_schema(media);
+        self
+    }
+
+    /// The response has this header.
+    pub fn sets(&mut self, name: &str, about: &str) -> &mut Self {
+        let header = json!({ "description": about, "schema": ParameterKind::Text.schema() });
+        self.last_response()["headers"][name] = header;
+        self
+    }
+
+    fn last_response(&mut self) -> &mut Value {
+        &mut self.operation["responses"][&self.status]
+    }
+
+    fn parameter(&mut self, name: &str, about: &str, mut parameter: Value) -> &mut Self {
+        parameter["name"] = json!(name);
+        parameter["description"] = json!(about);
+        if let Some(parameters) = self.operation["parameters"].as_array_mut() {
+            parameters.push(parameter);
+        }
+        self
+    }
+}
+
+fn raw_schema(media: &str) -> Value {
+    match media.starts_with("text/") {
+        true => json!({ "type": "string" }),
+        false => json!({ "type": "string", "format": "binary" }),
+    }
+}

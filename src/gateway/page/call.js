@@ -1,0 +1,132 @@
+// One call or job: how it is doing, its tree, its traffic, its log and its output.
+
+import { functionPath, json, path, unlessMissing } from './api.js';
+import { h } from './dom.js';
+import { flameGraph } from './flame.js';
+import { count, duration, moment, number } from './format.js';
+import { followLog } from './log.js';
+import { trafficMatrix } from './matrix.js';
+import { spanName, timeline, treeBelow } from './timeline.js';
+import { button, callHref, callLink, card, empty, facts, nodeChip } from './widgets.js';
+import { notice, preview, silentNodes, statusBadge, table } from './widgets.js';
+
+/** Spans that are asked for at first, and the most that a node answers. */
+const SPANS = 500;
+const MOST_SPANS = 5000;
+
+export function callView(page, given) {
+  const id = given.toLowerCase();
+  const target = path`calls/${id}`;
+  const charts = { timeline: timeline(page), flame: flameGraph(page), matrix: trafficMatrix(page) };
+  let limit = SPANS;
+  let log, output;
+  /** What was loaded, once nothing can change it any more. */
+  let final;
+
+  async function load() {
+    // Either can outlive the other: records and spans are kept in different places.
+    const record = await json(target).catch(unlessMissing);
+    const tree = await json(`${target}/tree?limit=${limit}`).catch(unlessMissing);
+    const span = tree?.spans.findLast((one) => one.call === id);
+    if (!span && tree?.total > limit && limit < MOST_SPANS) {
+      limit = MOST_SPANS;
+      return load();
+    }
+    if (!record && !span) throw new Error(`There is no call ${id}, or it is no longer kept.`);
+    const call = { ...span, ...record };
+    // What ranks write is in the log of their job.
+    log ??= followLog(page, call.rank === undefined ? id : call.parent);
+    if (call.phase === 'done' && call.output_bytes && !call.parent) {
+      const shown = () => preview(page, `${target}/output?failed`, call.output_bytes, `${id}.out`);
+      output ??= await shown().catch((error) => empty(error.message));
+    }
+    const traffic = recordedTraffic(call) ?? tree?.traffic;
+    const loaded = { call, tree, traffic, roots: span && treeBelow(id, tree) };
+    const hasEnded = [call, ...(tree?.spans ?? [])].every((one) => one.phase === 'done');
+    if (hasEnded && !tree?.silent.length) final = loaded;
+    return loaded;
+  }
+
+  function extent({ spans, total }) {
+    if (spans.length === total) return null;
+    const more = () => {
+      limit = MOST_SPANS;
+      final = null;
+      page.refresh();
+    };
+    const text = `The ${number(spans.length)} calls nearest to the root, of ${number(total)}`;
+    return [h('span.muted', text), limit < MOST_SPANS && button('Show more', more)];
+  }
+
+  function actions(call) {
+    const cancel = () =>
+      confirm(`Cancel ${spanName(call)} and all calls below it?`) &&
+      page.act('Cancelling…', () => json(target, { method: 'DELETE' }));
+    const href = `#/${functionPath(call.function.split('@')[0])}`;
+    if (call.phase !== 'done') return button('Cancel', cancel, { class: 'danger' });
+    return !call.parent && h('a.button', { href }, 'Invoke again');
+  }
+
+  return {
+    title: `Call ${id.slice(0, 8)}`,
+    load: () => final ?? load(),
+    render: ({ call, tree, traffic, roots }) => [
+      h('div.title', h('h1', spanName(call)), statusBadge(call), h('div.tools', actions(call))),
+      call.error && notice(`${call.error.code}: ${call.error.detail}`),
+      tree && silentNodes(tree),
+      h('section.card', about(call, tree)),
+      h('div.columns', output && card('Output', null, output), log()),
+      card('Timeline', tree && extent(tree), roots ? charts.timeline(roots) : noSpans(call)),
+      traffic && charts.matrix(traffic),
+      roots?.some((root) => root.children.length) && charts.flame(roots),
+      call.work?.length > 1 && card('Work by node', null, work(call.work)),
+    ],
+  };
+}
+
+/** The record of a job that ended keeps its matrix when spans are gone; of a large one only by node. */
+function recordedTraffic({ phase, job }) {
+  const isByRank = phase === 'done' && /^\d/.test(job?.traffic[0]?.from);
+  return isByRank ? { ranks: job.ranks, group: 1, cells: job.traffic } : null;
+}
+
+function about(call, tree) {
+  const { accepted_us: accepted, started_us: started, ended_us: ended } = call.times;
+  const span = tree?.spans.findLast((one) => one.call === call.call);
+  const began = started || span?.times.started_us;
+  const root = call.depth > 1 && tree.spans.find((one) => one.depth === 0);
+  return facts({
+    Node: call.node && nodeChip(call.node),
+    Requested: moment(call.requested_us || accepted),
+    Queued: started > 0 && duration(started - accepted),
+    Ran: began > 0 && duration((ended || tree?.now_us || Date.now() * 1000) - began),
+    Try: call.attempt > 0 && call.attempt + 1,
+    Ranks: call.job?.ranks,
+    Note: call.job?.note,
+    'Waits in': call.waits_in,
+    'Called by': call.parent && callLink(call.parent),
+    Root: root && h('a', { href: callHref(root.call) }, root.function),
+    Id: h('span.id', call.call),
+    Trace: call.trace && h('span.id', call.trace),
+  });
+}
+
+const noSpans = (call) =>
+  empty(
+    call.phase === 'queued'
+      ? 'It has not begun.'
+      : 'Its span is no longer kept, or is too far from the root.',
+  );
+
+function work(rows) {
+  return table(
+    rows.toSorted((a, b) => b.busy_us - a.busy_us),
+    (row) => `${row.node} ${row.function}`,
+    [
+      ['Node', (row) => nodeChip(row.node)],
+      ['Function', (row) => row.function, 'name'],
+      ['Ended', (row) => count(row.calls, 'call'), 'right'],
+      ['Time', (row) => duration(row.busy_us), 'right'],
+    ],
+  );
+}

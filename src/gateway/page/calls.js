@@ -1,0 +1,119 @@
+// Lists of calls and of MPI jobs.
+
+import { json, query } from './api.js';
+import { h } from './dom.js';
+import { duration, moment, number } from './format.js';
+import { button, callHref, card, choice, empty, form, input } from './widgets.js';
+import { nodeChip, silentNodes, statusBadge, table } from './widgets.js';
+
+const PAGE = 50;
+const JOBS = 200;
+const ALIVE = 'queued,running';
+const PHASES = { all: 'All', [ALIVE]: 'Alive', done: 'Ended', failed: 'Failed' };
+
+/** Outlives the view, so that going back finds the list as it was left. */
+const filter = { phase: 'all', function: '', after: '' };
+
+export function callsView(page) {
+  const change = (changed) => {
+    Object.assign(filter, { after: '' }, changed);
+    page.refresh();
+  };
+  const search = ({ text }) => {
+    if (/^[\da-f]{32}$/i.test(text.trim())) location.hash = callHref(text.trim());
+    else change({ function: text.trim() });
+  };
+  const label = 'Function or call id';
+  const box = { type: 'search', placeholder: label, 'aria-label': label };
+  const oninput = (event) => event.target.value || change({ function: '' });
+  return {
+    title: 'Calls',
+    load: () =>
+      listCalls({ ...filter, limit: PAGE }).catch((error) => {
+        if (![400, 403].includes(error.status)) throw error;
+        return { calls: [], invalid: error.message };
+      }),
+    render({ calls, next, invalid }) {
+      const isFiltered = filter.phase !== 'all' || filter.function || filter.after;
+      const tools = [
+        form('search', search, input('text', { ...box, value: filter.function, oninput })),
+        choice(PHASES, filter.phase, (phase) => change({ phase })),
+      ];
+      const pages = [
+        filter.after && button('Newest', () => change({})),
+        next && button('Older', () => change({ after: next })),
+      ];
+      const list =
+        isFiltered && !calls.length ? empty(invalid ?? 'No call fits.') : callsTable(calls);
+      return [
+        h('h1', 'Calls'),
+        card('Newest first', tools, list, pages.some(Boolean) && h('div.foot', pages)),
+      ];
+    },
+  };
+}
+
+async function listCalls(fields) {
+  const list = await json(`calls${query(fields)}`);
+  // Of a living call it has the node that answers for it, which need not be the one that runs it.
+  const living = list.calls.filter((call) => call.phase === 'running');
+  const placed = living.length ? (await json('calls')).calls : [];
+  for (const call of living) call.node = placed.find((one) => one.call === call.call)?.node;
+  return list;
+}
+
+/** The living calls, however old, and behind them the newest that ended. */
+export async function latestCalls(fields) {
+  const list = async (phase) => (await listCalls({ ...fields, phase })).calls;
+  const calls = (await Promise.all([list(ALIVE), list('done')])).flat();
+  return [...new Map(calls.map((call) => [call.call, call])).values()];
+}
+
+const nameLink = (call) => h('a', { href: callHref(call.call) }, call.function);
+const idCell = (call) => h('span.id.muted', call.call);
+
+export function callsTable(calls) {
+  if (!calls.length) {
+    return empty(
+      'No calls lately. ',
+      h('a', { href: '#/functions' }, 'Upload and invoke a function'),
+      '.',
+    );
+  }
+  return table(calls, (call) => call.call, [
+    ['Function', nameLink, 'name'],
+    ['Status', (call) => statusBadge({ ...call, error: call.error && { code: call.error } })],
+    ['Node', (call) => !call.due_ms && call.node && nodeChip(call.node), 'wide'],
+    ['Id', idCell, 'wide'],
+    ['Began', (call) => moment(call.due_ms ? call.due_ms * 1000 : call.since_us), 'right wide'],
+    ['Time', took, 'right'],
+  ]);
+}
+
+// A list has the end in whole milliseconds.
+function took(call) {
+  const ms = (call.ended_ms ?? Date.now()) - Math.floor(call.since_us / 1000);
+  return !call.due_ms && (ms < 1 ? '< 1 ms' : duration(ms * 1000));
+}
+
+export function jobsView() {
+  const list = ({ spans, now_us: now }) =>
+    table(spans, (job) => `${job.call} ${job.attempt}`, [
+      ['Program', nameLink, 'name'],
+      ['Status', statusBadge],
+      ['Ranks', (job) => number(job.ranks), 'right'],
+      ['Id', idCell, 'wide'],
+      ['Began', ({ times }) => moment(times.accepted_us), 'right wide'],
+      ['Time', ({ times }) => duration((times.ended_us || now) - times.accepted_us), 'right'],
+    ]);
+  const none = empty('No jobs lately. Start one: ', h('code', 'faasm mpirun -n 8 ./program.wasm'));
+  return {
+    title: 'Jobs',
+    load: () => json(`jobs?limit=${JOBS}`),
+    render: (jobs) => [
+      h('h1', 'MPI jobs'),
+      silentNodes(jobs),
+      card('Alive and ended', null, jobs.spans.length ? list(jobs) : none),
+    ],
+  };
+}

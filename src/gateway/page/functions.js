@@ -1,0 +1,101 @@
+// The list of functions, and the upload of one.
+
+import { functionPath, json, query } from './api.js';
+import { h } from './dom.js';
+import { count, moment, size } from './format.js';
+import { card, empty, field, form, input, select, table } from './widgets.js';
+
+/** Rows that are drawn; the search finds the others. */
+const ROWS = 200;
+/** The largest module that nodes take. */
+const MAX_MODULE = 128 << 20;
+const NAME = '[\\w\\-][\\w.\\-]{0,63}';
+const POLICIES = { '': 'bin-pack', spread: 'spread', locality: 'locality' };
+
+export function functionsView(page) {
+  let search = '';
+  const oninput = (event) => {
+    search = event.target.value.trim().toLowerCase();
+    page.redraw();
+  };
+  const box = input('search', {
+    type: 'search',
+    placeholder: 'Search',
+    'aria-label': 'Search',
+    oninput,
+  });
+  return {
+    title: 'Functions',
+    load: () => json('functions'),
+    render({ functions }) {
+      const found = functions.filter((one) => one.function.toLowerCase().includes(search));
+      const none = functions.length
+        ? empty('No function fits.')
+        : empty('None yet. ', h('code', 'faasm new hello'), ' begins one; upload its module here.');
+      const more =
+        found.length > ROWS && h('div.foot', `${ROWS} of ${count(found.length, 'function')}`);
+      return [
+        h('h1', 'Functions'),
+        h(
+          'div.columns.aside',
+          card('Uploaded', h('div.search', box), found.length ? list(found) : none, more),
+          card('Upload', null, uploadForm(page)),
+        ),
+      ];
+    },
+  };
+}
+
+function list(functions) {
+  return table(functions.slice(0, ROWS), (one) => one.function, [
+    [
+      'Function',
+      (one) => h('a', { href: `#/${functionPath(one.function)}` }, one.function),
+      'name',
+    ],
+    ['Placement', (one) => one.policy, 'wide'],
+    ['Version', (one) => one.version, 'right wide'],
+    ['Size', (one) => size(one.size), 'right'],
+    ['Uploaded', (one) => moment(one.uploaded_ms * 1000), 'right wide'],
+  ]);
+}
+
+function uploadForm(page) {
+  const submit = ({ module, name, ...options }) =>
+    page.act(`Uploading and compiling ${size(module.size)}…`, async () => {
+      if (module.size > MAX_MODULE) throw new Error(`A module has at most ${size(MAX_MODULE)}.`);
+      const target = functionPath(
+        name.includes('/') ? name.trim() : `${page.me.user}/${name.trim()}`,
+      );
+      await json(target + query(options), { method: 'PUT', body: module });
+      location.hash = `#/${target}`;
+    });
+  // As the field's default, which leaves alone what was typed.
+  const suggestName = ({ target }) => {
+    const stem = target.files[0]?.name.replace(/\.wasm$/i, '').replace(/[^\w.-]+/g, '-');
+    if (stem) target.form.elements.name.defaultValue = `${page.me.user}/${stem}`;
+  };
+  const name = {
+    required: true,
+    placeholder: `${page.me.user}/hello`,
+    pattern: `\\s*(${NAME}/)?${NAME}\\s*`,
+    title: 'NAME or USER/NAME, of letters, digits, _ - and .',
+  };
+  return form(
+    'fields',
+    submit,
+    field(
+      'Module (.wasm)',
+      input('module', { type: 'file', required: true, onchange: suggestName }),
+    ),
+    field('Name', input('name', name)),
+    h(
+      'div.row',
+      field('Memory', input('memory', { placeholder: '1GiB' })),
+      field('Longest run', input('run_time', { placeholder: '5m' })),
+      field('Placement', select('policy', POLICIES)),
+      field('Output is', select('output', { '': 'set by the code', stdout: 'what it prints' })),
+    ),
+    h('button.primary', 'Upload'),
+  );
+}

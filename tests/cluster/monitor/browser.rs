@@ -1,0 +1,156 @@
+//! Headless Chromium, driven through `chromedriver` by the WebDriver protocol.
+
+use std::io::{BufRead, BufReader};
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, geteuid, kill_process_group};
+use serde_json::{Value, json};
+
+use crate::common::processes::{PATIENCE, agent};
+
+/// WebDriver's characters for keys.
+pub const ENTER: &str = "\u{e007}";
+pub const TAB: &str = "\u{e004}";
+pub const DOWN: &str = "\u{e015}";
+
+/// With these it connects to nothing but the address that it is given.
+const FLAGS: [&str; 10] = [
+    "--headless",
+    "--disable-gpu",
+    "--disable-quic",
+    "--disable-dev-shm-usage",
+    "--no-first-run",
+    "--no-proxy-server",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+];
+
+/// A browser with one tab. Dropping it ends its processes.
+pub struct Browser {
+    driver: Child,
+    session: String,
+    profile: tempfile::TempDir,
+}
+
+impl Browser {
+    /// Starts one, or says that the test is skipped.
+    pub fn start() -> Option<Self> {
+        let profile = tempfile::tempdir().expect("a folder");
+        let mut command = Command::new("chromedriver");
+        command.arg("--port=0").env("TMPDIR", profile.path()).process_group(0);
+        let Ok(mut driver) = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn() else {
+            println!("skipped: there is no chromedriver; scripts/setup --browser installs it");
+            return None;
+        };
+        let said = BufReader::new(driver.stdout.as_mut().expect("a pipe")).lines();
+        let port = said.map_while(Result::ok).find_map(|line| {
+            line.split_once("successfully on port ")?.1.trim_end_matches('.').parse::<u16>().ok()
+        });
+        let session = format!("http://127.0.0.1:{}/session", port.expect("chromedriver listens"));
+        let mut browser = Self { driver, session, profile };
+        let mut flags = FLAGS.map(str::to_owned).to_vec();
+        flags.push(format!("--user-data-dir={}", browser.profile.path().display()));
+        flags.extend(geteuid().is_root().then(|| "--no-sandbox".to_owned()));
+        let wanted =
+            json!({ "acceptInsecureCerts": true, "goog:chromeOptions": { "args": flags } });
+        let made = browser.post("", json!({ "capabilities": { "alwaysMatch": wanted } }));
+        browser.session += &format!("/{}", made["sessionId"].as_str().expect("a session"));
+        browser.post("/timeouts", json!({ "implicit": PATIENCE.as_millis() }));
+        browser.resize(1200);
+        Some(browser)
+    }
+
+    pub fn open(&self, url: &str) {
+        self.post("/url", json!({ "url": url }));
+    }
+
+    pub fn click(&self, selector: &str) {
+        self.post(&format!("{}/click", self.element(selector)), json!({}));
+    }
+
+    /// Gives an element the focus and types; into a field for files, a path.
+    pub fn type_into(&self, selector: &str, text: &str) {
+        self.post(&format!("{}/value", self.element(selector)), json!({ "text": text }));
+    }
+
+    /// Presses keys, wherever the focus is.
+    pub fn press(&self, keys: &str) {
+        let stroke = |key| ["keyDown", "keyUp"].map(|kind| json!({ "type": kind, "value": key }));
+        let actions: Vec<_> = keys.chars().flat_map(stroke).collect();
+        self.post(
+            "/actions",
+            json!({ "actions": [{ "type": "key", "id": "k", "actions": actions }] }),
+        );
+    }
+
+    /// Answers a dialog with yes.
+    pub fn confirm(&self) {
+        self.post("/alert/accept", json!({}));
+    }
+
+    pub fn evaluate(&self, expression: &str) -> Value {
+        self.post("/execute/sync", json!({ "script": format!("return {expression}"), "args": [] }))
+    }
+
+    /// Waits until exactly so many of these elements contain a text.
+    pub fn expect(&self, count: u64, selector: &str, text: &str) {
+        let all = format!("[...document.querySelectorAll({})]", json!(selector));
+        let counted = format!("{all}.filter(e => e.textContent.includes({})).length", json!(text));
+        let deadline = Instant::now() + PATIENCE;
+        while self.evaluate(&counted) != count {
+            let page = self.evaluate("document.body.innerText");
+            assert!(Instant::now() < deadline, "not {count} of `{selector}` with {text}: {page}");
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+
+    pub fn resize(&self, width: u32) {
+        let screen =
+            json!({ "width": width, "height": 900, "deviceScaleFactor": 1, "mobile": false });
+        self.emulate("setDeviceMetricsOverride", screen);
+    }
+
+    pub fn prefer_dark(&self) {
+        let features = json!([{ "name": "prefers-color-scheme", "value": "dark" }]);
+        self.emulate("setEmulatedMedia", json!({ "features": features }));
+    }
+
+    /// Exceptions and violations of the security policy; not answers with an error status.
+    pub fn errors(&self) -> Vec<Value> {
+        let log = self.post("/se/log", json!({ "type": "browser" }));
+        let is_error = |entry: &&Value| entry["level"] == "SEVERE" && entry["source"] != "network";
+        log.as_array().expect("a log").iter().filter(is_error).cloned().collect()
+    }
+
+    fn emulate(&self, what: &str, params: Value) {
+        self.post(
+            "/goog/cdp/execute",
+            json!({ "cmd": format!("Emulation.{what}"), "params": params }),
+        );
+    }
+
+    fn element(&self, selector: &str) -> String {
+        let found = self.post("/element", json!({ "using": "css selector", "value": selector }));
+        let id = found.as_object().and_then(|found| found.values().next()?.as_str());
+        format!("/element/{}", id.expect("an element"))
+    }
+
+    fn post(&self, path: &str, body: Value) -> Value {
+        let sent = agent().post(format!("{}{path}", self.session)).send_json(&body);
+        let mut answer = sent.expect("chromedriver answers");
+        let value = answer.body_mut().read_json::<Value>().expect("JSON")["value"].take();
+        assert_eq!(answer.status(), 200, "{path} {body}: {}", value["message"]);
+        value
+    }
+}
+
+impl Drop for Browser {
+    fn drop(&mut self) {
+        let _ = kill_process_group(Pid::from_child(&self.driver), Signal::KILL);
+        let _ = self.driver.wait();
+    }
+}

@@ -1,0 +1,69 @@
+//! Traces, as a collector gets them.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use axum::Router;
+use axum::routing::post;
+use bytes::Bytes;
+use http::StatusCode;
+use parking_lot::Mutex;
+use protobuf::Message;
+use protobuf::well_known_types::Empty;
+
+use crate::common::processes::{PATIENCE, Processes, wait_for};
+
+const TRACE: u128 = 0x4bf9_2f35_77b3_4da6_a3ce_929d_0e0e_4736;
+const CLIENT_SPAN: u64 = 0x00f0_67aa_0ba9_02b7;
+
+/// The values of a field of bytes, text or messages, by the numbers that lead to it.
+fn fields(message: &[u8], path: &[u32]) -> Vec<Vec<u8>> {
+    let [number, rest @ ..] = path else { return vec![message.to_vec()] };
+    let parsed = Empty::parse_from_bytes(message).expect("a message");
+    let values = parsed.unknown_fields.get(*number).into_iter();
+    values.flat_map(|values| &values.length_delimited).flat_map(|one| fields(one, rest)).collect()
+}
+
+#[test]
+fn a_tree_joins_its_clients_trace_although_the_collector_is_busy_at_first() {
+    let spans = Arc::new(Mutex::new(Vec::new()));
+    let received = spans.clone();
+    let busy = Arc::new(AtomicBool::new(true));
+    let collect = move |request: Bytes| async move {
+        if busy.swap(false, Ordering::Relaxed) {
+            return StatusCode::SERVICE_UNAVAILABLE;
+        }
+        received.lock().extend(fields(&request, &[1, 2, 2]));
+        StatusCode::OK
+    };
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).expect("a port");
+    let address = listener.local_addr().expect("its address").to_string();
+    let collector = Router::new().route("/v1/traces", post(collect));
+    runtime.spawn(axum::serve(listener, collector).into_future());
+
+    let cluster = Processes::up(2);
+    cluster.done(&["cluster", "down"]);
+    cluster.done(&["cluster", "up", "--otlp", &address]);
+    cluster.must_upload(1, "fan", "pin=n2");
+    cluster.must_upload(1, "trap", "pin=n1");
+    let line = "POST /v1/functions/alice/fan/invoke?arg=trap&arg=2&arg=x";
+    let parent = format!("00-{TRACE:032x}-{CLIENT_SPAN:016x}-01");
+    cluster.try_ask_with(1, line, b"", &[("traceparent", &parent)]).expect("an answer");
+    wait_for("three spans came", PATIENCE, || (spans.lock().len() == 3).then_some(()));
+
+    let mut tree = spans.lock().clone();
+    tree.sort_by_key(|span| fields(span, &[5]));
+    assert!(tree.iter().all(|span| fields(span, &[1]) == [TRACE.to_be_bytes()]));
+    assert_eq!(fields(&tree[0], &[5]), [b"alice/fan"]);
+    assert_eq!(fields(&tree[0], &[4]), [CLIENT_SPAN.to_be_bytes()]);
+    for child in &tree[1..] {
+        assert_eq!(fields(child, &[4]), fields(&tree[0], &[2]), "its parent is the root");
+        assert!(fields(child, &[9, 2, 1]).contains(&b"FAASM_EFAILED".to_vec()));
+        assert_eq!(fields(child, &[15, 2]).len(), 1, "its status says why it failed");
+    }
+
+    cluster.invoke(1, "fan", "arg=trap&arg=20&arg=x", b"");
+    cluster.done(&["cluster", "down"]);
+    assert_eq!(spans.lock().len(), 3 + 21, "nodes that stop send their last spans");
+}

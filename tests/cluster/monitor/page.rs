@@ -1,0 +1,136 @@
+//! The page, used in a browser.
+
+use faasm::api::query::encode;
+use serde_json::Value;
+
+use super::browser::{Browser, DOWN, ENTER, TAB};
+use super::{CLUSTER, fan_of_three};
+use crate::common::guests::guest;
+use crate::common::processes::Processes;
+
+/// What would become an element, or another path, if it did not stay text.
+const MARKUP: &str = "<b id=\"made\">ü&amp; #?%</b>";
+
+#[test]
+fn the_page_shows_and_does_what_a_first_day_needs() {
+    let Some(browser) = Browser::start() else { return };
+    browser.open(CLUSTER.base(3));
+    browser.expect(1, ".tile", "3 of 3");
+    browser.expect(3, ".nodes .gauge", "Disk");
+    fits_a_phone(&browser);
+    upload_and_invoke(&browser);
+    explore_a_tree(&browser);
+    watch_a_job(&browser);
+    find_who_holds_a_lock(&browser);
+    let background = "getComputedStyle(document.body).backgroundColor.match(/\\d+/)[0] < 50";
+    assert_eq!(browser.evaluate(background), false);
+    browser.prefer_dark();
+    assert_eq!(browser.evaluate(background), true);
+    assert_eq!(browser.errors(), Vec::<Value>::new());
+    let markup = "(() => { try { document.body.innerHTML = '' } catch (e) { return e.name } })()";
+    assert_eq!(browser.evaluate(markup), "TypeError", "the policy lets text become markup");
+}
+
+fn fits_a_phone(browser: &Browser) {
+    browser.resize(360);
+    assert_eq!(browser.evaluate("document.documentElement.scrollWidth <= innerWidth"), true);
+    browser.resize(1200);
+}
+
+fn upload(browser: &Browser, source: &str) {
+    browser.press("4");
+    browser.type_into("[name=module]", guest(source).to_str().expect("a path"));
+    browser.click("form .primary");
+}
+
+fn upload_and_invoke(browser: &Browser) {
+    upload(browser, "args");
+    browser.expect(1, "h1", "admin/args");
+    fits_a_phone(browser);
+    browser.type_into("[name=args]", &format!("first '{MARKUP}{ENTER}"));
+    browser.expect(1, "[role=alert]", "not closed");
+    browser.press(&format!("'{ENTER}"));
+    browser.expect(1, ".bytes", &format!("first\n{MARKUP}\n"));
+    browser.expect(1, ".log", &format!("last: {MARKUP}"));
+    browser.expect(0, "#made", "");
+}
+
+fn explore_a_tree(browser: &Browser) {
+    let root = fan_of_three();
+    browser.press("2");
+    browser.expect(1, "tbody tr", &root);
+    fits_a_phone(browser);
+    browser.press(&format!("/{root}{ENTER}"));
+    browser.expect(3, ".span", "alice/sleepn2");
+    browser.expect(1, ".flame [title*='3 calls']", "alice/sleep on n2");
+    fits_a_phone(browser);
+    for _ in 0..10 {
+        if browser.evaluate("document.activeElement.matches('.span a')") == false {
+            browser.press(TAB);
+        }
+    }
+    browser.press(&format!("{DOWN}{ENTER}"));
+    browser.expect(1, "h1", "alice/sleep");
+}
+
+fn watch_a_job(browser: &Browser) {
+    upload(browser, "mpi/watched");
+    browser.type_into("[name=mpi]", &format!("4{ENTER}"));
+    browser.expect(1, ".log", "waiting");
+    browser.press("3");
+    browser.expect(1, "tbody tr", "admin/watchedrunning4");
+    browser.click("tbody a");
+    browser.expect(3, ".span", "MPI_Barrier");
+    browser.expect(1, ".matrix [title^='rank 2 to rank 3']", "300 B");
+    fits_a_phone(browser);
+    CLUSTER.ask(1, "PUT /v1/state/admin/go", b"now");
+    browser.expect(1, ".log", "waiting\nwent");
+    browser.expect(1, ".title .badge", "ok");
+    browser.expect(1, ".matrix [title^='rank 2 to rank 3']", "300 B");
+}
+
+fn find_who_holds_a_lock(browser: &Browser) {
+    let key = encode(MARKUP);
+    CLUSTER.must_upload(1, "holder", "");
+    CLUSTER.ask(1, &format!("PUT /v1/state/alice/{key}"), MARKUP.as_bytes());
+    let lock = |ms: u32| {
+        CLUSTER.submit(1, "holder", &format!("arg=line&arg={key}&arg=write&arg={ms}"), b"")
+    };
+    let holder = lock(600_000);
+    browser.press("6");
+    browser.expect(1, "h2", MARKUP);
+    let waiter = lock(0);
+    browser.expect(1, "tbody tr", &format!("waits to write{}", &holder[..8]));
+    browser.click("h2 a");
+    browser.expect(1, ".bytes", MARKUP);
+    browser.expect(0, "#made", "");
+    browser.click(&format!("a[title='{holder}']"));
+    browser.click(".danger");
+    browser.confirm();
+    browser.expect(1, ".title .badge", "cancelled");
+    assert_eq!(CLUSTER.record(1, &waiter, "20s").result, Some(0));
+    browser.press("5");
+    browser.expect(128, ".shards button", "");
+    browser.click(".shards .used");
+    browser.expect(1, ".foot", "1 listed value, 3 B");
+    fits_a_phone(browser);
+}
+
+#[test]
+fn over_tls_the_page_asks_for_a_token_and_shows_a_user_only_its_own() {
+    let Some(browser) = Browser::start() else { return };
+    let cluster = Processes::with_options(1, "[gateway]\ntls = true\n");
+    let alice = cluster.add_user("alice", &[]);
+    for name in ["alice/mine", "admin/other"] {
+        cluster.done(&["upload", name, guest("echo").to_str().expect("a path")]);
+    }
+    browser.open(&format!("{}/#/functions", cluster.base(1)));
+    browser.type_into("[name=token]", &format!("wrong{ENTER}"));
+    browser.expect(1, "[role=alert]", "The token is wrong");
+    browser.press(&format!(" {} {ENTER}", alice.token));
+    browser.expect(1, "tbody tr", "alice/mine");
+    browser.expect(0, "tbody tr", "other");
+    cluster.done(&["user", "rm", "alice"]);
+    browser.expect(1, "h2", "Sign in");
+    assert_eq!(browser.errors(), Vec::<Value>::new());
+}
