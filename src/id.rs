@@ -12,7 +12,19 @@ pub const MAX_NAME_LEN: usize = 64;
 
 /// A node's number, given once at its first join and kept on disk. Also its Raft id, so never 0.
 #[derive(
-    Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug,
+    Archive,
+    Serialize,
+    Deserialize,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    Hash,
+    PartialOrd,
+    Ord,
+    Debug,
+    serde::Serialize,
+    serde::Deserialize,
 )]
 #[rkyv(derive(PartialEq, Eq, Hash, PartialOrd, Ord, Debug))]
 pub struct NodeId(pub u64);

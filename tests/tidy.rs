@@ -54,17 +54,20 @@ const EDGES: &[(&str, &[&str])] = &[
     ("monitor", &["wire", "net", "scheduler"]),
     // Trees of files over a log that others keep.
     ("files", &["wire"]),
-    // What requests about accepted calls mean; others keep their rows.
-    ("records", &["wire"]),
     // Knows nothing of clusters: chaining goes through its `CallHost`.
     ("instance", &["wire", "files"]),
     // Gives running calls their view of the state: implements a trait of `instance`.
     ("state", &["wire", "net", "consensus", "files", "records", "instance"]),
     // Imports beside those of `instance`, and the ranks behind them.
     ("mpi", &["wire", "net", "instance"]),
+    ("calls", &["wire", "net", "consensus", "scheduler", "files", "instance", "monitor"]),
+    ("jobs", &["wire", "scheduler", "files", "instance", "calls"]),
+    // Root calls and what became of them; others keep the rows of accepted ones.
+    ("records", &["wire", "instance", "calls", "jobs"]),
+    // Puts the three together, on a real node or a simulated one.
     (
-        "calls",
-        &["wire", "net", "consensus", "scheduler", "files", "records", "instance", "monitor"],
+        "call_service",
+        &["wire", "net", "consensus", "scheduler", "instance", "state", "calls", "jobs", "records"],
     ),
     // What the gateway writes and the command line reads: data, and how it is made of what is shown.
     ("api", &["wire", "net", "consensus", "scheduler", "instance", "state", "calls"]),
@@ -72,7 +75,19 @@ const EDGES: &[(&str, &[&str])] = &[
     ("certs", &["wire", "net", "consensus"]),
     (
         "handles",
-        &["net", "consensus", "blobs", "scheduler", "instance", "state", "calls", "monitor"],
+        &[
+            "net",
+            "consensus",
+            "blobs",
+            "scheduler",
+            "instance",
+            "state",
+            "calls",
+            "jobs",
+            "records",
+            "call_service",
+            "monitor",
+        ],
     ),
     // What it asks for is in `handles`; it never starts or stops a component.
     (
@@ -85,6 +100,9 @@ const EDGES: &[(&str, &[&str])] = &[
             "files",
             "instance",
             "calls",
+            "jobs",
+            "records",
+            "call_service",
             "state",
             "api",
             "certs",
@@ -103,13 +121,14 @@ const EDGES: &[(&str, &[&str])] = &[
             "mpi",
             "monitor",
             "calls",
+            "call_service",
             "state",
             "certs",
             "handles",
             "gateway",
         ],
     ),
-    ("cli", &["wire", "net", "blobs", "calls", "api", "node"]),
+    ("cli", &["wire", "net", "blobs", "calls", "jobs", "api", "node"]),
     ("main", &["cli", "node"]),
 ];
 

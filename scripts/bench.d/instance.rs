@@ -11,8 +11,8 @@ use faasm::config::FunctionOptions;
 use faasm::errno::{CallError, Errno};
 use faasm::id::{BlobHash, CallId, FunctionKey};
 use faasm::instance::{
-    CallControl, CallHost, ChainTarget, EndReason, FunctionJob, FunctionSetup, Functions,
-    JobOutcome, ModuleSource,
+    CallControl, CallDescription, CallHost, ChainTarget, EndReason, FunctionJob, FunctionSetup,
+    Functions, JobOutcome, ModuleSource,
 };
 use faasm::wire::calls::CallEntry;
 use faasm::wire::function::{FunctionEntry, FunctionLimits};
@@ -135,12 +135,14 @@ type Done = Box<dyn FnOnce(JobOutcome) + Send>;
 
 fn job(entry: &Arc<FunctionEntry>, input: Bytes, host: Arc<Host>, done: Done) -> FunctionJob {
     FunctionJob {
-        call: CallId(1),
-        key: FunctionKey::new("bench", "f").expect("a valid name"),
-        entry: entry.clone(),
-        start: CallEntry::Main,
-        args: Vec::new(),
-        input,
+        call: Arc::new(CallDescription {
+            call: CallId(1),
+            key: FunctionKey::new("bench", "f").expect("a valid name"),
+            entry: entry.clone(),
+            start: CallEntry::Main,
+            args: Vec::new(),
+            input,
+        }),
         control: CallControl::new(),
         host,
         state: None,

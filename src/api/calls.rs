@@ -332,6 +332,9 @@ pub struct DeletedView {
 pub struct CancelledView {
     /// The call that was told to end; it may have ended before.
     pub cancelled: String,
+    /// Its record, if it had ended before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended: Option<CallView>,
 }
 
 /// The answer to what comes on a job's stdin.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::spec::UserCallCount;
+use super::accounts::UserAccount;
 use crate::budget::{ByteBudget, ByteShare};
 use crate::errno::{CallError, Errno};
 
@@ -34,7 +34,7 @@ impl OutputBudget {
     }
 
     /// Takes bytes for a user's call. `FAASM_ENOMEM` when the user or the node holds too many.
-    pub fn take(&self, user: &UserCallCount, bytes: usize) -> Result<OutputShare, CallError> {
+    pub fn take(&self, user: &UserAccount, bytes: usize) -> Result<OutputShare, CallError> {
         let (bytes, total) = (bytes as u64, self.all.limit());
         let most = total / USER_PART;
         let own = user.held.share_within(bytes, most);
@@ -80,8 +80,8 @@ mod tests {
     use super::*;
     use crate::id::Name;
 
-    fn user(name: &str) -> Arc<UserCallCount> {
-        UserCallCount::new(Name::new(name).unwrap(), 1, 0)
+    fn user(name: &str) -> Arc<UserAccount> {
+        UserAccount::new(Name::new(name).unwrap(), 1, 0)
     }
 
     #[test]

@@ -1,18 +1,18 @@
 //! The end of a call, for those who wait for it: set once, seen by all of them.
 
 use std::future::poll_fn;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tokio::sync::oneshot;
 
 use super::budget::OutputShare;
-use super::live::LiveCall;
+use crate::clock::now_us;
 use crate::errno::CallError;
 use crate::id::{Attempt, NodeId};
-use crate::instance::EndReason;
-use crate::wire::calls::{CallTimes, FunctionWork, PayloadLocation, PayloadRef, RecordedBytes};
+use crate::wire::calls::{CallTimes, FunctionWork, PayloadKind, PayloadLocation, PayloadRef};
 use crate::wire::jobs::RankEnd;
 
 /// The output or log of a call.
@@ -22,23 +22,18 @@ pub enum CallPayload {
     Here(Bytes),
     /// The bytes are still on the node that produced them.
     At(PayloadLocation),
-    /// The bytes are with the record of an accepted call.
-    Recorded(RecordedBytes),
 }
 
 impl CallPayload {
-    /// How many bytes there are.
-    pub fn len(&self) -> u64 {
-        match self {
-            Self::Here(bytes) => bytes.len() as u64,
-            Self::At(at) => at.len,
-            Self::Recorded(bytes) => bytes.len,
-        }
-    }
+    /// No bytes.
+    pub const EMPTY: Self = Self::Here(Bytes::new());
 
-    /// Whether there are none.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
+    /// How many of its bytes are in memory here.
+    pub fn held(&self) -> usize {
+        match self {
+            Self::Here(bytes) => bytes.len(),
+            Self::At(_) => 0,
+        }
     }
 
     /// The reference that goes into a message, and the bytes that go beside it.
@@ -46,7 +41,6 @@ impl CallPayload {
         match self {
             Self::Here(bytes) => (PayloadRef::Inline(bytes.len() as u64), bytes.clone()),
             Self::At(at) => (PayloadRef::At(*at), Bytes::new()),
-            Self::Recorded(bytes) => (PayloadRef::Recorded(*bytes), Bytes::new()),
         }
     }
 
@@ -58,7 +52,7 @@ impl CallPayload {
                 Some(Self::Here(body.split_to(len)))
             }
             PayloadRef::At(at) => Some(Self::At(at)),
-            PayloadRef::Recorded(bytes) => Some(Self::Recorded(bytes)),
+            PayloadRef::Recorded(_) => None,
         }
     }
 }
@@ -76,6 +70,10 @@ pub struct CallEnd {
     pub times: CallTimes,
     /// The node that ran it.
     pub node: NodeId,
+    /// The attempt that ended.
+    pub attempt: Attempt,
+    /// Whether it is certain that this attempt did not run.
+    pub never_began: bool,
     /// What the call and its descendants did on which node, by function.
     pub work: Vec<FunctionWork>,
     /// How it left its job, if it was a rank.
@@ -83,32 +81,74 @@ pub struct CallEnd {
 }
 
 impl CallEnd {
-    /// The end of a call that never ran.
-    pub fn unstarted(node: NodeId, error: CallError, now_us: u64) -> Self {
+    /// The end of an attempt of which nothing is known but this error. It has no times yet.
+    pub fn failed(node: NodeId, attempt: Attempt, error: CallError) -> Self {
         Self {
             result: Err(error),
-            output: CallPayload::Here(Bytes::new()),
-            log: CallPayload::Here(Bytes::new()),
-            times: CallTimes { accepted_us: now_us, started_us: 0, ended_us: now_us },
+            output: CallPayload::EMPTY,
+            log: CallPayload::EMPTY,
+            times: CallTimes::default(),
             node,
+            attempt,
+            never_began: false,
             work: Vec::new(),
             rank: None,
         }
     }
 
-    /// The same end without its result, for a call whose node lost its session: the caller may have
-    /// had it run elsewhere.
-    pub fn lapsed(self) -> Self {
-        let nothing = || CallPayload::Here(Bytes::new());
-        let result = Err(EndReason::SessionLapsed.error());
-        Self { result, output: nothing(), log: nothing(), rank: None, ..self }
+    /// The same for an attempt that did not run.
+    pub fn unstarted(node: NodeId, attempt: Attempt, error: CallError) -> Self {
+        Self { never_began: true, ..Self::failed(node, attempt, error) }
+    }
+
+    /// With the present time, if it has none.
+    pub fn stamped(mut self) -> Self {
+        if self.times.ended_us == 0 {
+            self.times.ended_us = now_us();
+            self.times.accepted_us = self.times.ended_us;
+        }
+        self
+    }
+
+    /// With an error instead of what the call produced.
+    pub fn replaced_by(self, error: CallError) -> Self {
+        let Self { times, never_began, work, .. } = self;
+        Self { times, never_began, work, ..Self::failed(self.node, self.attempt, error) }
+    }
+
+    /// Its output or its log.
+    pub fn payload(&self, kind: PayloadKind) -> &CallPayload {
+        match kind {
+            PayloadKind::Output => &self.output,
+            PayloadKind::Log => &self.log,
+        }
+    }
+}
+
+/// A call, as its maker holds it.
+pub struct PendingCall {
+    /// Where its end appears.
+    pub completion: Arc<Completion>,
+    /// Only a call without a permit on this node can still be refused.
+    pub(super) refused: Option<oneshot::Receiver<CallError>>,
+}
+
+impl PendingCall {
+    /// Waits until some node has the call; an error when none has room.
+    pub fn taken(&mut self) -> impl Future<Output = Result<(), CallError>> + use<> {
+        let refused = self.refused.take();
+        async move {
+            match refused {
+                Some(refused) => refused.await.map_or(Ok(()), Err),
+                None => Ok(()),
+            }
+        }
     }
 }
 
 /// Where the end of one call appears. The node that made the call has it.
 #[derive(Default)]
 pub struct Completion {
-    parent: Option<Weak<LiveCall>>,
     inner: Mutex<CompletionState>,
 }
 
@@ -116,68 +156,22 @@ pub struct Completion {
 struct CompletionState {
     ended: Option<Arc<CallEnd>>,
     /// The part of the node's budget that the output and log take.
-    share: Option<OutputShare>,
+    _share: Option<OutputShare>,
     wakers: Vec<Waker>,
-    node: Option<NodeId>,
-    attempt: Attempt,
 }
 
 impl Completion {
-    /// The completion of a call that has not ended, chained by `parent` if there is one.
-    pub fn new(parent: Option<Weak<LiveCall>>) -> Arc<Self> {
-        Arc::new(Self { parent, inner: Mutex::default() })
-    }
-
-    /// The call that chained this one, while it is known here.
-    pub fn parent(&self) -> Option<Arc<LiveCall>> {
-        self.parent.as_ref().and_then(Weak::upgrade)
-    }
-
-    /// Sets the end and returns true, or returns false if there is an end already. The call's work
-    /// is added to the parent's before anybody sees the end, since the parent may end right after.
-    pub fn complete(&self, ended: Arc<CallEnd>, share: Option<OutputShare>) -> bool {
-        let parent = self.parent();
-        let wakers = {
-            let mut inner = self.inner.lock();
-            if inner.ended.is_some() {
-                return false;
-            }
-            if let Some(parent) = &parent {
-                parent.add_work(&ended.work);
-            }
-            inner.ended = Some(ended);
-            inner.share = share;
-            std::mem::take(&mut inner.wakers)
-        };
-        wakers.into_iter().for_each(Waker::wake);
-        true
+    /// Sets the end. The tree completes each call once.
+    pub(super) fn complete(&self, end: CallEnd, share: Option<OutputShare>) {
+        let ended =
+            CompletionState { ended: Some(Arc::new(end)), _share: share, wakers: Vec::new() };
+        let before = std::mem::replace(&mut *self.inner.lock(), ended);
+        before.wakers.into_iter().for_each(Waker::wake);
     }
 
     /// The end, if it is there.
     pub fn ended(&self) -> Option<Arc<CallEnd>> {
         self.inner.lock().ended.clone()
-    }
-
-    /// The node that runs the call, as far as this node has heard.
-    pub fn node(&self) -> Option<NodeId> {
-        self.inner.lock().node
-    }
-
-    /// That node, and the number of the attempt there.
-    pub fn placed_as(&self) -> Option<(NodeId, Attempt)> {
-        let inner = self.inner.lock();
-        inner.node.map(|node| (node, inner.attempt))
-    }
-
-    /// The number of the current attempt.
-    pub fn attempt(&self) -> Attempt {
-        self.inner.lock().attempt
-    }
-
-    /// Notes which node runs the call, as which attempt.
-    pub fn placed(&self, node: NodeId, attempt: Attempt) {
-        let mut inner = self.inner.lock();
-        (inner.node, inner.attempt) = (Some(node), attempt);
     }
 
     /// The end, if it is there; otherwise `waker` is woken when it is.
@@ -203,21 +197,18 @@ mod tests {
     use super::*;
     use crate::errno::Errno;
 
-    fn ended(detail: &str) -> Arc<CallEnd> {
-        Arc::new(CallEnd::unstarted(NodeId(1), CallError::new(Errno::Failed, detail), 1))
-    }
-
     #[tokio::test]
-    async fn the_first_end_counts_and_everybody_sees_it() {
-        let cell = Completion::new(None);
+    async fn the_end_is_seen_by_who_waited_and_by_who_comes_later() {
+        let completion = Arc::new(Completion::default());
         let waiting = tokio::spawn({
-            let cell = cell.clone();
-            async move { cell.wait().await }
+            let completion = completion.clone();
+            async move { completion.wait().await }
         });
-        assert!(cell.complete(ended("first"), None));
-        assert!(!cell.complete(ended("second"), None));
-        assert_eq!(waiting.await.unwrap().result, ended("first").result);
-        assert_eq!(cell.wait().await.result, ended("first").result);
+        tokio::task::yield_now().await;
+        let error = CallError::new(Errno::Failed, "it failed");
+        completion.complete(CallEnd::failed(NodeId(1), Attempt(0), error.clone()), None);
+        assert_eq!(waiting.await.unwrap().result, Err(error.clone()));
+        assert_eq!(completion.wait().await.result, Err(error));
     }
 
     #[test]

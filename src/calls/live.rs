@@ -1,247 +1,239 @@
-//! A live call on this node, from its admission until it and all its children have ended: what it
-//! holds, and its children.
+//! A call on the node that runs it, and what it holds there.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
-use std::time::Instant;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
+use tokio::sync::SetOnce;
 
-use super::Calls;
-use super::completion::Completion;
-use super::locks::LockInvolvement;
-use super::placing::UserCallPermit;
-use super::spec::CallSpec;
-use crate::clock;
-use crate::clock::now_us;
-use crate::id::{Attempt, CallId};
-use crate::instance::{CallControl, EndReason};
+use super::accounts::{CallPermit, LocalFunction};
+use super::role::{CallRole, RankCall};
+use super::spec::{CallSpec, TreeSpec};
+use crate::clock::{self, now_us};
+use crate::id::{Attempt, CallId, NodeId};
+use crate::instance::{CallControl, CallDescription, EndReason};
 use crate::net::Peer;
-use crate::scheduler::SlotPermit;
-use crate::wire::calls::{CallPhase, CallSummary, FunctionWork};
-use crate::wire::jobs::RankEnd;
+use crate::scheduler::{RunPermit, SlotPermit};
+use crate::wire::calls::{CallEntry, CallPhase, CallSummary, FunctionWork};
+use crate::wire::jobs::{RankSummary, waited};
 
-/// Where the end of a call is reported.
-pub enum CallOrigin {
-    /// To a parent or client on this node.
-    Here(Arc<Completion>),
-    /// To the node that sent the call.
-    Peer(Peer),
-}
+/// Names one attempt of a call.
+pub type AttemptId = (CallId, Attempt);
 
-/// A chained call, as its parent knows it.
-pub struct ChildCall {
-    /// Its id.
-    pub call: CallId,
-    /// Its end.
-    pub cell: Arc<Completion>,
-}
-
-/// A call that waits, runs, or ended while calls that it chained still live.
+/// An attempt that was admitted on this node.
 pub struct LiveCall {
-    pub(super) me: Weak<LiveCall>,
-    pub(super) calls: Calls,
-    pub(super) spec: Arc<CallSpec>,
-    pub(super) attempt: Attempt,
-    pub(super) origin: CallOrigin,
-    pub(super) control: Arc<CallControl>,
-    pub(super) children: Mutex<Vec<ChildCall>>,
-    pub(super) accepted_us: u64,
-    pub(super) involved: LockInvolvement,
+    /// The call.
+    pub spec: Arc<CallSpec>,
+    /// Which attempt it is.
+    pub attempt: Attempt,
+    /// The node that made it, if that is another one.
+    pub caller: Option<Peer>,
+    /// Shared with its instance.
+    pub control: Arc<CallControl>,
+    /// When it was admitted, in microseconds since 1970.
+    pub accepted_us: u64,
+    pub(super) rank: OnceLock<Arc<dyn RankCall>>,
+    involved: SetOnce<()>,
     above_children: OnceLock<Arc<[CallId]>>,
     held: Mutex<CallResources>,
     work: Mutex<Vec<FunctionWork>>,
-    pending: AtomicUsize,
-    resting: AtomicBool,
     began: OnceLock<Instant>,
-    pub(super) rank: Mutex<RankProgress>,
 }
 
-/// What a rank has reported of itself so far.
-#[derive(Debug, Default)]
-pub(super) struct RankProgress {
-    /// How it leaves, as far as that is known.
-    pub end: RankEnd,
-    /// What it has written and its launcher has not received yet.
-    pub written: Vec<u8>,
-}
-
-/// The permits that a call holds on this node.
+/// Returning a slot or a run permit starts other calls, so they are never dropped under the lock.
 struct CallResources {
     phase: CallPhase,
-    place: Option<UserCallPermit>,
+    /// The scheduler's queue knows calls, not attempts: only this one may take its entry out.
+    enqueued: bool,
+    permit: Option<CallPermit>,
     slot: Option<SlotPermit>,
+    run: Option<RunPermit>,
 }
 
 impl LiveCall {
-    /// A call that was admitted, with its place.
     pub(super) fn new(
-        calls: Calls,
         spec: Arc<CallSpec>,
         attempt: Attempt,
-        origin: CallOrigin,
-        place: UserCallPermit,
+        caller: Option<Peer>,
+        permit: Option<CallPermit>,
+        slot: Option<SlotPermit>,
     ) -> Arc<Self> {
-        let held = CallResources { phase: CallPhase::Queued, place: Some(place), slot: None };
-        Arc::new_cyclic(|me| Self {
-            me: me.clone(),
-            calls,
+        let phase = CallPhase::Queued;
+        Arc::new(Self {
             spec,
             attempt,
-            origin,
+            caller,
             control: CallControl::new(),
-            children: Mutex::default(),
             accepted_us: now_us(),
-            involved: LockInvolvement::default(),
+            rank: OnceLock::new(),
+            involved: SetOnce::new(),
             above_children: OnceLock::new(),
-            held: Mutex::new(held),
+            held: Mutex::new(CallResources { phase, enqueued: false, permit, slot, run: None }),
             work: Mutex::default(),
-            pending: AtomicUsize::new(0),
-            resting: AtomicBool::new(true),
             began: OnceLock::new(),
-            rank: Mutex::default(),
         })
     }
 
-    /// The call has a slot and starts.
-    pub(super) fn starts(&self, slot: SlotPermit) {
-        let mut held = self.held.lock();
-        held.phase = CallPhase::Running;
-        held.slot = Some(slot);
-        drop(held);
-        self.calls.scheduler().begins();
-        self.runs();
+    /// Its name.
+    pub fn id(&self) -> AttemptId {
+        (self.spec.call, self.attempt)
+    }
+
+    /// Whether it is queued, runs or has ended.
+    pub fn phase(&self) -> CallPhase {
+        self.held.lock().phase
+    }
+
+    /// A call below this one.
+    pub fn child_spec(
+        &self,
+        call: CallId,
+        function: LocalFunction,
+        start: CallEntry,
+        input: Bytes,
+    ) -> CallSpec {
+        let parent = &self.spec;
+        let above = self.above_children.get_or_init(|| match parent.tree.depth {
+            0 => Arc::default(),
+            _ => parent.above.iter().copied().chain([parent.call]).collect(),
+        });
+        let LocalFunction { key, entry, book } = function;
+        let description = CallDescription { call, key, entry, start, args: Vec::new(), input };
+        let tree = TreeSpec { depth: parent.tree.depth.saturating_add(1), ..parent.tree };
+        CallSpec {
+            above: above.clone(),
+            ..CallSpec::new(description, book, parent.user.clone(), tree)
+        }
     }
 
     /// The call is a job, and its ranks start.
-    pub(super) fn launches(&self) {
+    pub fn ranks_started(&self) {
         self.held.lock().phase = CallPhase::Running;
         self.control.set_started_us(now_us());
     }
 
-    /// Returns the slot, so that another call can start; this one runs on.
-    pub(super) fn give_slot(&self) {
-        let slot = self.held.lock().slot.take();
+    /// A line of `faasm ps`; `node` is this one.
+    pub fn summary(&self, node: NodeId) -> CallSummary {
+        let started = self.control.started_us();
+        let sent = self.rank.get().map(|rank| rank.sent()).unwrap_or_default();
+        CallSummary {
+            call: self.spec.call,
+            root: self.spec.tree.root,
+            user: self.spec.key.user.to_string(),
+            name: self.spec.label(),
+            node,
+            depth: self.spec.tree.depth,
+            phase: self.phase(),
+            since_us: if started > 0 { started } else { self.accepted_us },
+            note: self.spec.role.job().map(|job| job.note()).unwrap_or_default(),
+            rank: match &self.spec.role {
+                CallRole::Rank(seat, _) => Some(RankSummary {
+                    rank: seat.rank,
+                    messages: sent.iter().map(|to| to.messages).fold(0, u64::saturating_add),
+                    bytes: sent.iter().map(|to| to.bytes).fold(0, u64::saturating_add),
+                }),
+                _ => None,
+            },
+        }
+    }
+
+    /// Begins to run with this slot; `false` when its function has as many instances as it may.
+    pub(super) fn begin(&self, slot: SlotPermit) -> bool {
+        let limit = self.spec.entry.limits.instances;
+        let mut held = self.held.lock();
+        if !held.permit.as_mut().is_some_and(|it| it.count_instance(&self.spec.book, limit)) {
+            drop(held);
+            return false;
+        }
+        held.phase = CallPhase::Running;
+        held.run = Some(slot.run());
+        held.slot = Some(slot);
+        true
+    }
+
+    /// Its module is loaded: its run time counts from now.
+    pub(super) fn instance_started(&self) {
+        self.began.get_or_init(clock::now);
+    }
+
+    /// A call that waits returns its slot, and needs none to go on.
+    pub(super) fn set_waiting(&self, waiting: bool) {
+        let mut held = self.held.lock();
+        if let Some(run) = &mut held.run {
+            run.set_running(!waiting);
+        }
+        let slot = held.slot.take_if(|_| waiting);
+        drop(held);
         drop(slot);
     }
 
-    /// Takes the permit out, for a call that moves to another node before it started.
-    pub(super) fn take_place(&self) -> Option<UserCallPermit> {
-        self.held.lock().place.take()
+    pub(super) fn set_enqueued(&self) {
+        self.held.lock().enqueued = true;
     }
 
-    /// The call ended: returns its permits. Returns whether it had run.
-    pub(super) fn ends(&self) -> bool {
-        self.rests();
+    pub(super) fn is_queued(&self) -> bool {
+        let held = self.held.lock();
+        held.enqueued && held.phase == CallPhase::Queued
+    }
+
+    pub(super) fn take_slot(&self) -> Option<SlotPermit> {
+        self.held.lock().slot.take()
+    }
+
+    /// For a queued call that moves to another node.
+    pub(super) fn take_permit(&self) -> Option<CallPermit> {
+        self.held.lock().permit.take()
+    }
+
+    /// The call has ended: returns its permits.
+    pub(super) fn release(&self) {
         let mut held = self.held.lock();
-        let ran = held.phase == CallPhase::Running;
         held.phase = CallPhase::Done;
-        let given_back = (held.slot.take(), held.place.take());
+        let permits = (held.permit.take(), held.run.take(), held.slot.take());
         drop(held);
-        if ran && self.spec.role.job().is_none() {
-            self.calls.scheduler().ended();
-        }
-        drop(given_back);
-        ran
+        drop(permits);
     }
 
-    /// Whether it is queued, runs, waits or has ended.
-    pub(super) fn phase(&self) -> CallPhase {
-        self.held.lock().phase
-    }
-
-    /// The call runs, or runs again after a wait. It counts as running from now on.
-    pub(super) fn runs(&self) {
-        if self.resting.swap(false, Ordering::AcqRel) {
-            self.calls.scheduler().runs();
+    /// Makes its instance end. People who end a rank want to know where it waited.
+    pub(super) fn stop(&self, reason: EndReason) {
+        match (&self.spec.role, self.rank.get()) {
+            (CallRole::Rank(seat, _), Some(rank)) if reason.is_by_users() => {
+                let why = reason.error().detail + &waited(seat.rank, rank.waits_in());
+                self.control.end_because(reason, &why);
+            }
+            _ => self.control.end(reason),
         }
     }
 
-    /// The call waits or has ended. It no longer counts as running.
-    pub(super) fn rests(&self) {
-        if !self.resting.swap(true, Ordering::AcqRel) {
-            self.calls.scheduler().rests();
-        }
+    /// The reason to end it now, if it has not ended and its time is up.
+    pub(super) fn overdue(&self, now: Instant) -> Option<EndReason> {
+        let limit = Duration::from_millis(self.spec.entry.limits.run_ms);
+        let reason = match self.began.get() {
+            _ if now >= self.spec.tree.deadline => EndReason::TimedOut,
+            Some(began) if now.saturating_duration_since(*began) >= limit => EndReason::RunLimit,
+            _ => return None,
+        };
+        (self.phase() != CallPhase::Done).then_some(reason)
     }
 
-    /// Adds a child; returns its handle.
-    pub(super) fn add_child(&self, call: CallId, cell: Arc<Completion>) -> u32 {
-        self.pending.fetch_add(1, Ordering::AcqRel);
-        let mut children = self.children.lock();
-        children.push(ChildCall { call, cell });
-        (children.len() - 1) as u32
+    /// It has to do with global locks from now on.
+    pub(super) fn involve(&self) {
+        // It may be involved already.
+        let _ = self.involved.set(());
     }
 
-    /// The ids of all calls above its children: this one and those above it.
-    pub(super) fn above_children(&self) -> Arc<[CallId]> {
-        self.above_children.get_or_init(|| self.spec.above_children()).clone()
+    pub(super) async fn involved(&self) {
+        self.involved.wait().await;
     }
 
-    /// Removes the last child, which was not accepted.
-    pub(super) fn drop_child(&self, handle: u32) {
-        self.children.lock().truncate(handle as usize);
-        self.pending.fetch_sub(1, Ordering::AcqRel);
-    }
-
-    /// Adds the work of a child to this call's.
     pub(super) fn add_work(&self, work: &[FunctionWork]) {
         add_work(&mut self.work.lock(), work);
     }
 
-    /// A child ended. Returns true if nothing of this call is left then.
-    pub(super) fn child_ended(&self) -> bool {
-        let left = self.pending.fetch_sub(1, Ordering::AcqRel) - 1;
-        left == 0 && self.phase() == CallPhase::Done
-    }
-
-    /// Whether no child is live.
-    pub(super) fn is_childless(&self) -> bool {
-        self.pending.load(Ordering::Acquire) == 0
-    }
-
-    /// What it and its ended children did, with `own` added.
-    pub(super) fn total_work(&self, own: FunctionWork) -> Vec<FunctionWork> {
-        let mut work = std::mem::take(&mut *self.work.lock());
-        add_work(&mut work, &[own]);
-        work
-    }
-
-    /// What its ended children did.
-    pub(super) fn work_below(&self) -> Vec<FunctionWork> {
+    /// What it and its ended children did.
+    pub(super) fn take_work(&self) -> Vec<FunctionWork> {
         std::mem::take(&mut *self.work.lock())
-    }
-
-    /// The reason to end it now, if its deadline has passed.
-    pub(super) fn overdue(&self, now: Instant) -> Option<EndReason> {
-        if now >= self.spec.tree.deadline {
-            return Some(EndReason::TimedOut);
-        }
-        let ran = now.saturating_duration_since(*self.began.get()?);
-        (ran >= self.spec.run_limit()).then_some(EndReason::RunLimit)
-    }
-
-    /// Its instance begins to run.
-    pub(super) fn begins(&self) {
-        self.control.set_started_us(now_us());
-        // An instance begins once.
-        let _ = self.began.set(clock::now());
-    }
-
-    /// A line of `faasm ps`.
-    pub(super) fn summary(&self) -> CallSummary {
-        let started = self.control.started_us();
-        CallSummary {
-            call: self.spec.call,
-            root: self.spec.tree.root,
-            user: self.spec.function.key.user.to_string(),
-            name: self.spec.label(),
-            node: self.calls.me(),
-            depth: self.spec.tree.depth,
-            phase: self.phase(),
-            since_us: if started > 0 { started } else { self.accepted_us },
-            note: self.spec.role.job().map(|run| run.note()).unwrap_or_default(),
-            rank: self.calls.rank_summary(&self.spec),
-        }
     }
 }
 
@@ -250,7 +242,7 @@ impl LiveCall {
 const MAX_WORK_ROWS: usize = 256;
 
 /// Adds rows of work to a sum, by node and function.
-pub(super) fn add_work(sum: &mut Vec<FunctionWork>, rows: &[FunctionWork]) {
+fn add_work(sum: &mut Vec<FunctionWork>, rows: &[FunctionWork]) {
     for row in rows {
         let same = |w: &FunctionWork| w.node == row.node && w.function == row.function;
         let known = match sum.iter().position(same) {
@@ -272,7 +264,6 @@ pub(super) fn add_work(sum: &mut Vec<FunctionWork>, rows: &[FunctionWork]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::NodeId;
 
     fn work(node: u64, function: &str, calls: u64) -> FunctionWork {
         FunctionWork { node: NodeId(node), function: function.into(), calls, busy_us: calls * 10 }

@@ -1,5 +1,4 @@
-//! Bytes that are kept for a while: outputs and logs too large for a message, and how chained calls
-//! ended. Bounded in age and size. Pure; time is passed in.
+//! Bytes that are kept for a while, bounded in age and size. Pure; time is passed in.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::hash::Hash;
@@ -7,13 +6,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-
-use super::completion::{CallEnd, CallPayload, Completion};
-use super::spec::CallSpec;
-use crate::id::{Attempt, CallId, FunctionKey, Name};
-
-/// Names the output (`false`) or the log (`true`) of one attempt of a call.
-pub type OutputKey = (CallId, Attempt, bool);
 
 /// Byte strings by key. When they are too many, the oldest of the user with the most bytes go
 /// first.
@@ -61,12 +53,13 @@ impl<K: Copy + Eq + Hash> OutputStore<K> {
         self.by_key.get(&key).map(|(_, bytes)| bytes.clone())
     }
 
-    /// The keys, the oldest first.
-    pub fn keys(&self) -> Vec<K> {
-        let all = self.users.values().flat_map(|own| &own.order);
-        let mut held: Vec<_> = all.filter(|(_, key)| self.by_key.contains_key(key)).collect();
-        held.sort_by_key(|(at, _)| *at);
-        held.into_iter().map(|(_, key)| *key).collect()
+    /// User, key and length of all that is kept, the oldest first.
+    pub fn entries(&self) -> Vec<(Arc<str>, K, usize)> {
+        let mut all: Vec<_> = self.users.values().flat_map(|own| &own.order).collect();
+        all.sort_by_key(|(at, _)| *at);
+        let entry =
+            |key| self.by_key.get(&key).map(|(user, bytes)| (user.clone(), key, bytes.len()));
+        all.into_iter().filter_map(|(_, key)| entry(*key)).collect()
     }
 
     /// Forgets what is too old or too much.
@@ -101,100 +94,6 @@ impl<K: Copy + Eq + Hash> UserOutputs<K> {
     }
 }
 
-/// Most chained calls whose end is remembered.
-const RECENT: usize = 20_000;
-/// Logs of remembered calls, longest and in total, in bytes.
-const RECENT_LOG: usize = 4 << 10;
-const RECENT_LOGS: usize = 16 << 20;
-
-/// How a chained call ended, for people who ask by its id.
-#[derive(Debug, Clone)]
-pub struct ChainedEnd {
-    /// The call.
-    pub call: CallId,
-    /// Its function.
-    pub key: FunctionKey,
-    /// Its parent.
-    pub parent: Option<CallId>,
-    /// The attempt that ended.
-    pub attempt: Attempt,
-    /// How it ended, without its output.
-    pub ended: CallEnd,
-    /// W3C trace id of its tree.
-    pub trace: u128,
-    at: Instant,
-}
-
-/// The ends of chained calls, the newest [`RECENT`].
-#[derive(Debug, Default)]
-pub struct RecentEnds {
-    by_call: HashMap<CallId, ChainedEnd>,
-    order: VecDeque<CallId>,
-    logs: usize,
-}
-
-impl RecentEnds {
-    /// Remembers an end, without its output: only the parent can ask for that, and has it.
-    pub fn push(&mut self, spec: &CallSpec, cell: &Arc<Completion>, ended: &CallEnd, now: Instant) {
-        let log = match &ended.log {
-            CallPayload::Here(log) => CallPayload::Here(log.slice(..log.len().min(RECENT_LOG))),
-            at => at.clone(),
-        };
-        let ended = CallEnd {
-            result: ended.result.clone(),
-            output: CallPayload::Here(Bytes::new()),
-            log,
-            times: ended.times,
-            node: ended.node,
-            work: Vec::new(),
-            rank: None,
-        };
-        self.logs += log_len(&ended);
-        let key = spec.function.key.clone();
-        let end = ChainedEnd {
-            call: spec.call,
-            key,
-            parent: spec.parent(),
-            attempt: cell.attempt(),
-            ended,
-            trace: spec.tree.trace,
-            at: now,
-        };
-        match self.by_call.insert(spec.call, end) {
-            Some(old) => self.logs -= log_len(&old.ended),
-            None => self.order.push_back(spec.call),
-        }
-        while self.order.len() > RECENT || self.logs > RECENT_LOGS {
-            let Some(old) = self.order.pop_front() else { return };
-            if let Some(old) = self.by_call.remove(&old) {
-                self.logs -= log_len(&old.ended);
-            }
-        }
-    }
-
-    /// Forgets the calls of a user.
-    pub fn forget_user(&mut self, user: &Name) {
-        let logs = &mut self.logs;
-        self.by_call.retain(|_, end| {
-            let stays = end.key.user != *user;
-            *logs -= if stays { 0 } else { log_len(&end.ended) };
-            stays
-        });
-    }
-
-    /// How a call ended, if it is remembered and not older than `age`.
-    pub fn get(&self, call: CallId, age: Duration, now: Instant) -> Option<&ChainedEnd> {
-        self.by_call.get(&call).filter(|end| now.saturating_duration_since(end.at) < age)
-    }
-}
-
-fn log_len(ended: &CallEnd) -> usize {
-    match &ended.log {
-        CallPayload::Here(log) => log.len(),
-        _ => 0,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -216,7 +115,7 @@ mod tests {
         for key in 1..9 {
             kept.keep("many", key, Bytes::from_static(b"1234"), now);
         }
-        assert_eq!(kept.keys(), [0, 7, 8]);
+        assert_eq!(kept.entries().iter().map(|entry| entry.1).collect::<Vec<_>>(), [0, 7, 8]);
     }
 
     #[test]

@@ -2,27 +2,31 @@
 //! process, on a network and instances that the tests make up.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::watch;
 
-use crate::consensus::Consensus;
+use crate::backoff::Backoff;
+use crate::clock;
+use crate::config::CallOptions;
+use crate::errno::{CallError, Errno};
 use crate::files::FileTrees;
 use crate::id::{CallId, FunctionKey, Incarnation, Name, NodeId};
 use crate::instance::network::NetworkPolicy;
-use crate::instance::{FunctionJob, Functions, RankSpace, StateSpace};
+use crate::instance::{FunctionJob, StateSpace};
 use crate::monitor::SpanLog;
-use crate::net::{Net, PeerTable, RequestError, SendError, ServiceId};
-use crate::records::CallLedger;
+use crate::net::{Peer, PeerTable, RequestError, SendError};
+use crate::scheduler::Scheduler;
 use crate::wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
-use crate::wire::decode;
 use crate::wire::function::FunctionEntry;
-use crate::wire::shards::ShardEntry;
-use crate::wire::users::UserRole;
+
+/// How long another node may take to answer about a call.
+pub const ASK_TIME: Duration = Duration::from_secs(3);
+/// Pause before a node that was not done is asked again: the first, and the longest.
+const ASK_AGAIN: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
 
 /// The way to other nodes.
 pub trait CallTransport: Send + Sync {
@@ -38,15 +42,7 @@ pub trait CallTransport: Send + Sync {
         body: Bytes,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<(CallReply, Bytes), RequestError>>;
-    /// Sends a head and an input on a stream of their own.
-    fn push(
-        &self,
-        to: NodeId,
-        head: CallBulk,
-        input: Bytes,
-        deadline: Instant,
-    ) -> BoxFuture<'_, Result<(), InputPushError>>;
-    /// Fetches `len` kept bytes.
+    /// Fetches `len` bytes, on a stream of their own.
     fn fetch(
         &self,
         from: NodeId,
@@ -54,17 +50,6 @@ pub trait CallTransport: Send + Sync {
         len: u64,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Bytes, String>>;
-}
-
-/// Why an input was not pushed, as far as is known.
-#[derive(Debug, thiserror::Error)]
-pub enum InputPushError {
-    /// It did not arrive whole, and will not.
-    #[error("{0}")]
-    Unsent(String),
-    /// It may have arrived, and be acted on.
-    #[error("{0}")]
-    Unsure(String),
 }
 
 /// What the cluster has agreed on.
@@ -77,39 +62,25 @@ pub trait FunctionRegistry: Send + Sync {
     fn sessions(&self) -> BTreeMap<NodeId, Incarnation>;
     /// The nodes that may keep records: those with a live session, but not those that drain, unless
     /// all do.
-    fn keepers(&self) -> BTreeSet<NodeId> {
-        self.sessions().into_keys().collect()
-    }
+    fn keepers(&self) -> BTreeSet<NodeId>;
     /// The log index that opened this node's session, while that is live.
     fn own_session(&self) -> Option<u64>;
     /// The log index that opened a node's session, as far as this node has heard.
     fn session_of(&self, node: NodeId) -> Option<u64>;
     /// Whether a node's session that this log index opened is over, as far as this node has heard.
     fn session_is_over(&self, node: NodeId, opened: u64) -> bool;
-    /// Whether this node's copies of the state have all that others wrote.
-    fn is_in_sync(&self) -> bool {
-        true
-    }
     /// Calls of a user that may live on a node at once; 0 means no limit of its own.
-    fn running_quota(&self, _user: &Name) -> u32 {
-        0
-    }
+    fn running_quota(&self, user: &Name) -> u32;
     /// A call waits for the end of one of these.
-    fn awaits(&self, _call: CallId, _children: Vec<CallId>) {}
+    fn awaits(&self, call: CallId, children: Vec<CallId>);
     /// It does not any more.
-    fn resumes(&self, _call: CallId) {}
+    fn resumes(&self, call: CallId);
     /// Releases the locks of a call that has ended; `None` when it never asked for any.
-    fn end_locks(&self, _call: CallId) -> Option<BoxFuture<'static, ()>> {
-        None
-    }
+    fn end_locks(&self, call: CallId) -> Option<BoxFuture<'static, ()>>;
     /// Where the calls of a user may connect to.
-    fn network(&self, _user: &Name) -> NetworkPolicy {
-        NetworkPolicy::default()
-    }
+    fn network(&self, user: &Name) -> NetworkPolicy;
     /// When a user was made, in milliseconds since 1970; 0 for one that nobody made.
-    fn user_since(&self, _user: &Name) -> u64 {
-        0
-    }
+    fn user_since(&self, user: &Name) -> u64;
 }
 
 /// Where calls run.
@@ -120,10 +91,18 @@ pub trait InstanceHost: Send + Sync {
     fn run(&self, job: FunctionJob);
 }
 
-/// All of them.
+/// The node around the calls.
 pub struct CallPorts {
+    /// This node.
+    pub me: NodeId,
+    /// Which of its lives.
+    pub incarnation: Incarnation,
+    /// Its settings.
+    pub options: CallOptions,
+    /// Placement.
+    pub scheduler: Scheduler,
     /// The way to other nodes.
-    pub connections: Arc<dyn CallTransport>,
+    pub net: Arc<dyn CallTransport>,
     /// What the cluster has agreed on.
     pub registry: Arc<dyn FunctionRegistry>,
     /// Where calls run.
@@ -132,200 +111,82 @@ pub struct CallPorts {
     pub state: Option<Arc<dyn StateSpace>>,
     /// The files for those that run here, if there are any.
     pub files: Option<Arc<dyn FileTrees>>,
-    /// The places of ranks in their worlds, if there are any.
-    pub ranks: Option<Arc<dyn RankSpace>>,
-    /// The records of accepted calls.
-    pub ledger: Arc<dyn CallLedger>,
     /// Where calls that end here leave their spans, if anywhere.
     pub spans: Option<Arc<SpanLog>>,
-    /// Runs a task of this component.
-    pub spawn: Arc<dyn Fn(BoxFuture<'static, ()>) + Send + Sync>,
-    /// Draws ids.
-    pub draw: Arc<dyn Fn() -> u128 + Send + Sync>,
+    /// Runs tasks.
+    pub spawner: Box<dyn Fn(BoxFuture<'static, ()>) + Send + Sync>,
+    /// Draws random numbers.
+    pub random: Box<dyn Fn() -> u128 + Send + Sync>,
 }
 
 impl CallPorts {
-    /// Those of a node; tasks run on the current tokio runtime.
-    pub fn of_node(
-        net: Net,
-        consensus: Consensus,
-        functions: Functions,
-        (state, ranks, ledger): (Arc<dyn StateSpace>, Arc<dyn RankSpace>, Arc<dyn CallLedger>),
-    ) -> Self {
-        let control = tokio::runtime::Handle::current();
-        Self {
-            connections: Arc::new(net),
-            registry: Arc::new(consensus),
-            instances: Arc::new(functions),
-            state: Some(state),
-            files: None,
-            spans: None,
-            ranks: Some(ranks),
-            ledger,
-            spawn: Arc::new(move |task| drop(control.spawn(task))),
-            draw: Arc::new(rand::random),
-        }
-    }
-}
-
-impl CallTransport for Net {
-    fn peers(&self) -> watch::Receiver<Arc<PeerTable>> {
-        Net::peers(self)
+    /// Runs a task on the control runtime.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        (self.spawner)(Box::pin(task));
     }
 
-    fn send(&self, to: NodeId, message: &CallMessage, body: Bytes) -> Result<(), SendError> {
-        Net::send(self, to, ServiceId::Calls, message, body)
+    /// A random number.
+    pub fn draw(&self) -> u128 {
+        (self.random)()
     }
 
-    fn request(
+    /// The other nodes.
+    pub fn peers(&self) -> Arc<PeerTable> {
+        self.net.peers().borrow().clone()
+    }
+
+    /// Those that are connected.
+    pub fn connected(&self) -> BTreeMap<NodeId, Peer> {
+        self.peers().iter().filter_map(|(node, status)| Some((*node, status.up?))).collect()
+    }
+
+    /// Sends a message without a body. If it is lost, so is the connection, and both nodes react to
+    /// that; or the deadline of the call does.
+    pub fn tell(&self, node: NodeId, message: &CallMessage) {
+        let _ = self.net.send(node, message, Bytes::new());
+    }
+
+    /// Sends it to all connected nodes.
+    pub fn tell_all(&self, message: &CallMessage) {
+        self.connected().into_keys().for_each(|node| self.tell(node, message));
+    }
+
+    /// Asks a node; `None` when it does not answer within [`ASK_TIME`].
+    pub async fn ask(&self, node: NodeId, request: CallRequest) -> Option<(CallReply, Bytes)> {
+        self.net.request(node, request, Bytes::new(), clock::now() + ASK_TIME).await.ok()
+    }
+
+    /// Asks all connected nodes; returns the answers that came.
+    pub async fn ask_all(&self, request: &CallRequest) -> Vec<(NodeId, CallReply, Bytes)> {
+        let asks = self.connected().into_keys().map(|node| async move {
+            let (reply, body) = self.ask(node, request.clone()).await?;
+            Some((node, reply, body))
+        });
+        join_all(asks).await.into_iter().flatten().collect()
+    }
+
+    /// Asks a node as long as it answers `NotYet`. Returns whether it said `Done` in time.
+    pub async fn insist(
         &self,
-        to: NodeId,
-        request: CallRequest,
-        body: Bytes,
-        deadline: Instant,
-    ) -> BoxFuture<'_, Result<(CallReply, Bytes), RequestError>> {
-        Box::pin(async move {
-            let reply = Net::request(self, to, ServiceId::Calls, &request, body, deadline);
-            let reply = reply.await?;
-            let head = decode("call reply", &reply.head);
-            let head = head.map_err(|error| RequestError::Bad(to, error.to_string()))?;
-            Ok((head, reply.body))
-        })
-    }
-
-    fn push(
-        &self,
-        to: NodeId,
-        head: CallBulk,
-        input: Bytes,
-        deadline: Instant,
-    ) -> BoxFuture<'_, Result<(), InputPushError>> {
-        Box::pin(async move {
-            let unsent = InputPushError::Unsent;
-            let bulk = self.bulk(to, ServiceId::Calls, &head, deadline).await;
-            let mut stream = bulk.map_err(|error| unsent(error.to_string()))?.send;
-            let late = || "the input could not be sent before the call's deadline".to_owned();
-            let write = async {
-                stream.write_chunk(input).await.map_err(|error| error.to_string())?;
-                stream.finish().map_err(|error| error.to_string())
-            };
-            let written = tokio::time::timeout_at(deadline.into(), write).await;
-            written.map_err(|_| unsent(late()))?.map_err(unsent)?;
-            // It has arrived then: this node may close the connection.
-            let arrived = tokio::time::timeout_at(deadline.into(), stream.stopped()).await;
-            let arrived = arrived.map_err(|_| InputPushError::Unsure(late()))?;
-            arrived.map(drop).map_err(|error| InputPushError::Unsure(error.to_string()))
-        })
-    }
-
-    fn fetch(
-        &self,
-        from: NodeId,
-        head: CallBulk,
-        len: u64,
-        deadline: Instant,
-    ) -> BoxFuture<'_, Result<Bytes, String>> {
-        Box::pin(async move {
-            let bulk = self.bulk(from, ServiceId::Calls, &head, deadline).await;
-            let mut stream = bulk.map_err(|error| error.to_string())?.recv;
-            let mut told = [0; 8];
-            let there = stream.read_exact(&mut told).await;
-            there.map_err(|_| "that node has them no more".to_owned())?;
-            if u64::from_le_bytes(told) != len {
-                return Err("that node has other bytes under this call".to_owned());
+        node: NodeId,
+        request: impl Fn() -> CallRequest,
+        until: Instant,
+    ) -> bool {
+        let mut backoff = Backoff::new(ASK_AGAIN.0, ASK_AGAIN.1);
+        while clock::now() < until {
+            match self.net.request(node, request(), Bytes::new(), until).await {
+                Ok((CallReply::NotYet, _)) => tokio::time::sleep(backoff.pause()).await,
+                answer => return matches!(answer, Ok((CallReply::Done, _))),
             }
-            let most = usize::try_from(len).unwrap_or(usize::MAX);
-            let bytes = stream.read_to_end(most).await.map_err(|error| error.to_string())?;
-            let whole = bytes.len() as u64 == len;
-            whole.then(|| bytes.into()).ok_or_else(|| "they did not arrive whole".to_owned())
-        })
-    }
-}
-
-impl FunctionRegistry for Consensus {
-    fn function(&self, key: &FunctionKey) -> Option<Arc<FunctionEntry>> {
-        Consensus::function(self, key)
-    }
-
-    fn session_is_live(&self) -> bool {
-        Consensus::session_is_live(self)
-    }
-
-    fn sessions(&self) -> BTreeMap<NodeId, Incarnation> {
-        self.in_service().into_iter().map(|(node, life, _)| (node, life)).collect()
-    }
-
-    fn keepers(&self) -> BTreeSet<NodeId> {
-        let live = self.in_service();
-        let stay: BTreeSet<_> =
-            live.iter().filter(|(_, _, drains)| !drains).map(|(node, ..)| *node).collect();
-        if stay.is_empty() { live.into_iter().map(|(node, ..)| node).collect() } else { stay }
-    }
-
-    fn own_session(&self) -> Option<u64> {
-        self.session().filter(|_| self.session_is_live())
-    }
-
-    fn session_of(&self, node: NodeId) -> Option<u64> {
-        Self::session_of(self, node)
-    }
-
-    fn session_is_over(&self, node: NodeId, opened: u64) -> bool {
-        self.session_of(node) != Some(opened) && self.status().applied >= opened
-    }
-
-    fn is_in_sync(&self) -> bool {
-        let Some(me) = Consensus::own_session(self).map(|session| session.node) else {
-            return false;
-        };
-        let shards = self.shards();
-        let lacks =
-            |shard: &ShardEntry| shard.targets.contains(&me) && !shard.in_sync.contains(&me);
-        !shards.iter().any(|(_, shard)| lacks(shard))
-    }
-
-    fn running_quota(&self, user: &Name) -> u32 {
-        self.users().get(user.as_str()).map_or(0, |user| user.quotas.running)
-    }
-
-    fn awaits(&self, call: CallId, children: Vec<CallId>) {
-        Consensus::awaits(self, call, children);
-    }
-
-    fn resumes(&self, call: CallId) {
-        // It is on its way already; done when all nodes know.
-        drop(Consensus::resumes(self, call));
-    }
-
-    fn end_locks(&self, call: CallId) -> Option<BoxFuture<'static, ()>> {
-        Consensus::end_call(self, call)
-    }
-
-    fn network(&self, user: &Name) -> NetworkPolicy {
-        let users = self.users();
-        let entry = users.get(user.as_str());
-        let members = self.members();
-        let texts = members.iter().flat_map(|member| [&member.quic, &member.http]);
-        let addresses = texts.filter_map(|text| text.parse::<SocketAddr>().ok());
-        NetworkPolicy {
-            rules: entry.and_then(|user| user.settings.network.clone()),
-            // Only admins upload functions under a name that is no user's.
-            is_admin: entry.is_none_or(|user| user.role == UserRole::Admin),
-            nodes: addresses.map(|address| address.ip()).collect(),
         }
-    }
-
-    fn user_since(&self, user: &Name) -> u64 {
-        self.users().get(user.as_str()).map_or(0, |user| user.created_ms)
+        false
     }
 }
 
-impl InstanceHost for Functions {
-    fn capacity(&self) -> usize {
-        Functions::capacity(self)
-    }
-
-    fn run(&self, job: FunctionJob) {
-        Functions::run(self, job);
-    }
+/// The error of a node that has no session with the cluster.
+pub fn no_session() -> CallError {
+    CallError::new(
+        Errno::Unavailable,
+        "this node has no session with a majority of the cluster and starts no calls until it has",
+    )
 }

@@ -1,158 +1,107 @@
-//! What calls do as time passes and peers come and go: those whose time is up end, and those whose
-//! node or session was lost.
+//! Turns what changes around the calls into events: time, connections and sessions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use super::live::CallOrigin;
+use super::tree::{CancelScope, TreeEvent};
 use super::{Calls, metrics as names};
-use crate::clock;
 use crate::errno::{CallError, Errno};
 use crate::id::{Incarnation, NodeId};
 use crate::instance::EndReason;
 use crate::net::Peer;
 
-/// With more calls than this, deadlines are looked at only every so many ticks: looking at each
-/// takes time.
+/// With more calls than this, deadlines are looked at only every so many ticks.
 const FEW: usize = 1_000;
 const MANY_EVERY: u64 = 5;
 /// Sessions, and calls that wait for certain nodes, are looked at every so many ticks.
 const LOOK_EVERY: u64 = 10;
-/// The same for accepted calls that nobody answers for, or that are due.
-const ADOPT_EVERY: u64 = 20;
-/// Gauges and old records are seen to every so many ticks.
-const HOUSEKEEPING_EVERY: u64 = 100;
 
 /// What was seen last.
-pub(super) struct SessionWatch {
-    calls: Calls,
+pub struct SessionWatch {
+    calls: Arc<Calls>,
     links: BTreeMap<NodeId, Peer>,
     sessions: BTreeMap<NodeId, Incarnation>,
-    had_session: bool,
-    ticks: u64,
+    own_session: Option<u64>,
 }
 
 impl SessionWatch {
     /// Begins to watch.
-    pub fn new(calls: Calls) -> Self {
-        let links = links(&calls);
-        let (sessions, had_session) = (BTreeMap::new(), false);
-        Self { calls, links, sessions, had_session, ticks: 0 }
+    pub fn new(calls: Arc<Calls>) -> Self {
+        Self { links: calls.node.connected(), calls, sessions: BTreeMap::new(), own_session: None }
     }
 
-    /// A connection that is gone, or is another one now: what was sent on the old one is lost.
-    pub fn peers_changed(&mut self) {
-        let links = links(&self.calls);
-        for node in links.keys().filter(|node| links.get(node) != self.links.get(node)) {
-            self.calls.file_again(*node);
+    /// Connections have changed. Returns the nodes that lost one, and those that have a new one.
+    pub fn peers_changed(&mut self) -> (Vec<NodeId>, Vec<NodeId>) {
+        let before = std::mem::replace(&mut self.links, self.calls.node.connected());
+        let differs = |node: &NodeId| before.get(node) != self.links.get(node);
+        let lost: Vec<_> = before.keys().copied().filter(differs).collect();
+        for node in &lost {
+            tracing::info!(peer = %node, "a node was lost; its calls end or run again");
+            self.calls.node.scheduler.lost(*node);
+            let next = self.links.get(node).map(|peer| peer.link);
+            self.calls.handle(TreeEvent::Disconnected(*node, next));
         }
-        for (node, link) in &self.links {
-            let now = links.get(node);
-            if now != Some(link) {
-                tracing::info!(peer = %node, "a node was lost; its calls end or run again");
-                self.calls.node_lost(*node, now.map(|now| now.link));
-            }
-        }
-        self.links = links;
+        (lost, self.links.keys().copied().filter(differs).collect())
     }
 
-    /// A little time has passed.
-    pub fn tick(&mut self) {
-        self.ticks += 1;
-        self.calls.accept_lasting();
-        self.calls.pass_all_on();
-        if self.calls.live().len() <= FEW || self.ticks.is_multiple_of(MANY_EVERY) {
-            self.end_overdue();
+    /// A little time has passed, for the `ticks`-th time.
+    pub fn tick(&mut self, ticks: u64) {
+        let calls = &self.calls;
+        calls.handle(TreeEvent::ConfirmDue);
+        if ticks.is_multiple_of(MANY_EVERY) || calls.read(|tree| tree.hosted().len()) <= FEW {
+            calls.handle(TreeEvent::DeadlinesDue);
         }
-        let has_session = self.calls.registry().session_is_live();
-        if self.had_session && !has_session {
+        let before = std::mem::replace(&mut self.own_session, calls.node.registry.own_session());
+        if before.is_some() && before != self.own_session {
             tracing::warn!("this node's session lapsed; its calls and those of other nodes end");
-            let of_peer = |live: &super::live::LiveCall| matches!(live.origin, CallOrigin::Peer(_));
-            self.calls.end_where(EndReason::SessionLapsed, of_peer);
-            self.calls.end_roots(EndReason::SessionLapsed);
+            calls.handle(TreeEvent::Cancel(CancelScope::FromPeers, EndReason::SessionLapsed));
+            calls.handle(TreeEvent::AbandonRoots(EndReason::SessionLapsed));
         }
-        self.had_session = has_session;
-        if has_session {
-            self.calls.report_late();
+        if self.own_session.is_some() {
+            calls.report_late();
         }
-        if self.ticks.is_multiple_of(LOOK_EVERY) {
+        if ticks.is_multiple_of(LOOK_EVERY) {
             self.end_stranded();
-            self.calls.places().lock().trim(clock::now());
-            self.sessions_changed();
-        }
-        if self.ticks.is_multiple_of(ADOPT_EVERY) {
-            self.calls.adopt();
-        }
-        if self.ticks.is_multiple_of(HOUSEKEEPING_EVERY) {
-            self.housekeeping();
+            self.look_at_sessions();
         }
     }
 
-    fn end_overdue(&self) {
-        let now = clock::now();
-        let alive = |live: &super::live::LiveCall| live.control.ended().is_none();
-        for live in self.calls.living_where(|live| alive(live) && live.overdue(now).is_some()) {
-            if let Some(reason) = live.overdue(now) {
-                self.calls.end_call(&live, reason);
-            }
-        }
-        let silent = self.calls.outgoing().lock().overdue(now);
-        for call in silent {
-            let detail = format!("{} did not report the call's end by its deadline", call.node);
-            let error = CallError::new(Errno::TimedOut, detail);
-            if !call.accepted {
-                self.calls.scheduler().unanswered(call.node);
-            }
-            self.calls.cancel_branch(call.spec.call, Some((call.node, call.attempt)));
-            self.calls.unstarted(&call.spec, &call.cell, error);
-        }
+    /// Forgets what is old, and sets the gauges.
+    pub fn housekeeping(&self) {
+        self.calls.accounts.trim();
+        self.calls.payloads.trim();
+        let (live, sent) = self.calls.read(|tree| (tree.hosted().len(), tree.routes().count()));
+        metrics::gauge!(names::LIVE).set(live as f64);
+        metrics::gauge!(names::OUTGOING).set(sent as f64);
     }
 
-    /// Calls in line that may only run on nodes that are down end.
+    /// Ends queued calls that may only run on nodes that are down.
     fn end_stranded(&self) {
-        let is_up = |node: NodeId| self.links.contains_key(&node);
-        for call in self.calls.scheduler().stranded(&is_up) {
-            let Some(live) = self.calls.live_call(call) else { continue };
-            if self.calls.scheduler().take_queued(call).is_some() {
-                let named = live.spec.needs.pin.iter().map(NodeId::to_string).collect::<Vec<_>>();
-                let detail =
-                    format!("none of the nodes the call is pinned to is up: {}", named.join(", "));
-                let error = CallError::new(Errno::Unavailable, detail);
-                self.calls.finish_unstarted(&live, error);
-            }
+        let stranded = self.calls.node.scheduler.stranded(&|node| self.links.contains_key(&node));
+        for live in stranded.into_iter().filter_map(|call| self.calls.live(call)) {
+            let named: Vec<_> = live.spec.needs.pin.iter().map(NodeId::to_string).collect();
+            let detail =
+                format!("none of the nodes the call is pinned to is up: {}", named.join(", "));
+            self.calls.dequeue(&live, CallError::new(Errno::Unavailable, detail));
         }
     }
 
-    /// A node without a session runs nothing, though it may be connected.
-    fn sessions_changed(&mut self) {
-        let sessions = self.calls.registry().sessions();
-        let nodes = self.calls.outgoing().lock().nodes();
-        for node in nodes {
-            if self.sessions.contains_key(&node) && !sessions.contains_key(&node) {
+    /// A node without a session runs nothing, though it may be connected. Its next session may
+    /// begin so soon that nobody sees the gap.
+    fn look_at_sessions(&mut self) {
+        let registry = &self.calls.node.registry;
+        let before = std::mem::replace(&mut self.sessions, registry.sessions());
+        let used: BTreeSet<_> =
+            self.calls.read(|tree| tree.routes().map(|(to, _)| (to.node, to.session)).collect());
+        for (node, session) in used {
+            let is_over = match session {
+                Some(session) => registry.session_is_over(node, session),
+                None => before.contains_key(&node) && !self.sessions.contains_key(&node),
+            };
+            if is_over {
                 tracing::info!(peer = %node, "a node's session ended; its calls end or run again");
-                self.calls.lost_calls(node, None);
+                self.calls.handle(TreeEvent::SessionOver(node, session));
             }
         }
-        self.sessions = sessions;
-        self.calls.outlived_calls();
     }
-
-    fn housekeeping(&self) {
-        let now = clock::now();
-        self.calls.forget_users();
-        let records = {
-            let mut records = self.calls.records().lock();
-            records.trim(now);
-            records.len()
-        };
-        self.calls.kept().lock().trim(now);
-        self.calls.refresh_records(now);
-        metrics::gauge!(names::RECORDS).set(records as f64);
-        metrics::gauge!(names::LIVE).set(self.calls.live().len() as f64);
-        metrics::gauge!(names::OUTGOING).set(self.calls.outgoing().lock().len() as f64);
-    }
-}
-
-fn links(calls: &Calls) -> BTreeMap<NodeId, Peer> {
-    let peers = calls.net().peers().borrow().clone();
-    peers.iter().filter_map(|(node, status)| Some((*node, status.up?))).collect()
 }

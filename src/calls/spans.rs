@@ -3,44 +3,34 @@
 use super::Calls;
 use super::completion::CallEnd;
 use super::live::LiveCall;
-use super::spec::CallRole;
-use crate::clock::now_us;
+use super::role::CallRole;
 use crate::monitor::{CallSpan, LivingCalls, SpanRole};
 use crate::wire::calls::{CallPhase, CallTimes};
 use crate::wire::monitor::SpanQuery;
 use crate::wire::mpi::RankSeat;
 
-impl Calls {
-    /// Records the span of a call that ended here.
-    pub(super) fn record_span(&self, live: &LiveCall, ended: &CallEnd) {
-        let Some(spans) = &self.inner.ports.spans else { return };
-        let sent = ended.rank.as_ref().map_or(&[][..], |rank| &rank.sent);
-        let mut span = span_of(live, |seat| SpanRole::rank(seat, sent, None));
-        span.result = Some(ended.result.clone());
-        span.times = ended.times;
-        if span.times.started_us == 0 {
-            // It has waited until now.
-            span.times.ended_us = now_us();
-        }
-        spans.record(span);
-    }
+/// The span of a call that ended here.
+pub(super) fn ended(live: &LiveCall, end: &CallEnd) -> CallSpan {
+    let sent = end.rank.as_ref().map_or(&[][..], |rank| &rank.sent);
+    let span = span_of(live, |seat| SpanRole::rank(seat, sent, None));
+    CallSpan { result: Some(end.result.clone()), times: end.times, ..span }
 }
 
 impl LivingCalls for Calls {
     fn spans(&self, query: &SpanQuery) -> Vec<CallSpan> {
-        let rank = |seat: &RankSeat| match &self.inner.ports.ranks {
-            None => SpanRole::rank(seat, &[], None),
-            Some(space) => SpanRole::rank(
-                seat,
-                &space.sent(seat.world, seat.epoch, seat.rank),
-                space.waits_in(seat.world, seat.epoch, seat.rank),
-            ),
-        };
-        let fitting = self.living_where(|live| {
+        let fits = |live: &LiveCall| {
             query.fits(live.spec.call, live.spec.tree.root, live.spec.role.job().is_some())
+                && live.phase() != CallPhase::Done
+        };
+        let living: Vec<_> =
+            self.read(|tree| tree.hosted().filter(|live| fits(live)).cloned().collect());
+        let spans = living.iter().map(|live| {
+            span_of(live, |seat| match live.rank.get() {
+                Some(rank) => SpanRole::rank(seat, &rank.sent(), rank.waits_in()),
+                None => SpanRole::rank(seat, &[], None),
+            })
         });
-        let living = fitting.iter().filter(|live| live.phase() != CallPhase::Done);
-        living.map(|live| span_of(live, rank)).collect()
+        spans.collect()
     }
 }
 
@@ -55,11 +45,11 @@ fn span_of(live: &LiveCall, rank: impl FnOnce(&RankSeat) -> SpanRole) -> CallSpa
         trace: spec.tree.trace,
         caller_span: spec.tree.caller_span,
         attempt: live.attempt,
-        key: spec.function.key.clone(),
+        key: spec.key.clone(),
         entry: spec.start,
         role: match &spec.role {
             CallRole::Plain => SpanRole::Plain,
-            CallRole::Job(run) => SpanRole::Job(run.gang.ranks),
+            CallRole::Job(run) => SpanRole::Job(run.record().ranks),
             CallRole::Rank(seat, _) => rank(seat),
         },
         times: CallTimes { accepted_us: live.accepted_us, started_us, ended_us: 0 },

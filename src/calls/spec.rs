@@ -1,20 +1,21 @@
 //! What a call is, wherever it runs: its function, input, tree and needs.
 
+use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
+use super::MAX_DEADLINE;
+use super::accounts::{CallAccounts, LocalFunction, UserAccount};
 use super::budget::OutputShare;
-use super::jobs::JobRun;
-use crate::budget::ByteBudget;
+use super::role::CallRole;
 use crate::clock;
-use crate::id::{Attempt, CallId, FunctionKey, Name, NodeId};
-use crate::scheduler::{CallNeeds, FunctionBook, UserSlots};
+use crate::errno::CallError;
+use crate::id::{Attempt, CallId, FunctionKey, NodeId};
+use crate::instance::CallDescription;
+use crate::scheduler::{CallNeeds, FunctionBook};
 use crate::wire::calls::{CallEntry, StartCall, TreeContext};
-use crate::wire::function::FunctionEntry;
-use crate::wire::mpi::RankSeat;
 
 /// What all calls of a tree share, but for the depth.
 #[derive(Debug, Clone, Copy)]
@@ -35,123 +36,23 @@ pub struct TreeSpec {
     pub caller_span: u64,
 }
 
-/// A function as a node runs it.
-#[derive(Debug)]
-pub struct LocalFunction {
-    /// Its name.
-    pub key: FunctionKey,
-    /// Its registry entry.
-    pub entry: Arc<FunctionEntry>,
-    /// Its live instances here; shared by all its versions.
-    pub book: Arc<FunctionBook>,
-}
-
-/// A user's calls alive on this node.
-#[derive(Debug)]
-pub struct UserCallCount {
-    /// Whose.
-    pub user: Name,
-    /// The slots that its calls hold.
-    pub holding: Arc<UserSlots>,
-    /// Bytes that its calls hold.
-    pub held: Arc<ByteBudget>,
-    /// The user's own limit of living calls, beside the node's; 0 means none.
-    pub quota: AtomicUsize,
-    live: AtomicUsize,
-    limit: usize,
-}
-
-impl UserCallCount {
-    /// A user without calls here.
-    pub fn new(user: Name, limit: usize, quota: usize) -> Arc<Self> {
-        Arc::new(Self {
-            user,
-            holding: Arc::default(),
-            held: ByteBudget::new(u64::MAX),
-            quota: AtomicUsize::new(quota),
-            live: AtomicUsize::new(0),
-            limit,
-        })
-    }
-
-    /// Counts one more, within the limit.
-    pub fn try_enter(&self) -> bool {
-        let limit = match self.quota.load(Ordering::Acquire) {
-            0 => self.limit,
-            quota => self.limit.min(quota),
-        };
-        let update = |n| (n < limit).then_some(n + 1);
-        self.live.try_update(Ordering::AcqRel, Ordering::Acquire, update).is_ok()
-    }
-
-    /// The user's own limit, if its calls alive here have reached it.
-    pub fn spent(&self) -> Option<usize> {
-        let quota = self.quota.load(Ordering::Acquire);
-        (quota > 0 && self.live.load(Ordering::Acquire) >= quota).then_some(quota)
-    }
-
-    /// How many live.
-    pub fn live(&self) -> usize {
-        self.live.load(Ordering::Acquire)
-    }
-
-    /// One ended.
-    pub fn leave(&self) {
-        self.live.fetch_sub(1, Ordering::AcqRel);
+impl TreeSpec {
+    /// Whether it is the tree of this root, and began in this term or before.
+    pub fn is_of(&self, root: CallId, term: u32) -> bool {
+        self.root == root && self.term <= term
     }
 }
 
-/// What a call is.
-#[derive(Debug, Clone)]
-pub enum CallRole {
-    /// A call of a function.
-    Plain,
-    /// An MPI job, launched on this node.
-    Job(Arc<JobRun>),
-    /// A rank of one, with the ticket of its place.
-    Rank(Arc<RankSeat>, u64),
-}
-
-impl CallRole {
-    /// Whether it is a rank.
-    pub fn is_rank(&self) -> bool {
-        matches!(self, Self::Rank(..))
-    }
-
-    /// Its seat, if it is a rank.
-    pub fn seat(&self) -> Option<&Arc<RankSeat>> {
-        match self {
-            Self::Rank(seat, _) => Some(seat),
-            _ => None,
-        }
-    }
-
-    /// The job, if it is one.
-    pub fn job(&self) -> Option<&Arc<JobRun>> {
-        match self {
-            Self::Job(run) => Some(run),
-            _ => None,
-        }
-    }
-}
-
-/// One call.
-#[derive(Debug)]
+/// One call in its tree. Dereferences to its description, which its instance shares.
 pub struct CallSpec {
-    /// Its id.
-    pub call: CallId,
-    /// Its function.
-    pub function: Arc<LocalFunction>,
-    /// The count of its user's calls here.
-    pub user: Arc<UserCallCount>,
-    /// Where it begins.
-    pub start: CallEntry,
-    /// Arguments of `main`.
-    pub args: Vec<String>,
-    /// Its input.
-    pub input: Bytes,
-    /// What the input takes of the node's budget.
-    pub share: OutputShare,
+    /// What to run.
+    pub description: Arc<CallDescription>,
+    /// The live instances of its function here.
+    pub book: Arc<FunctionBook>,
+    /// Its user's account here.
+    pub user: Arc<UserAccount>,
+    /// What the input takes of the node's budget, unless it is part of the parent's.
+    pub share: Option<OutputShare>,
     /// Its tree.
     pub tree: TreeSpec,
     /// The calls between the root and this one, its parent last; none at the root and right below
@@ -163,10 +64,67 @@ pub struct CallSpec {
     pub role: CallRole,
 }
 
+impl Deref for CallSpec {
+    type Target = CallDescription;
+
+    fn deref(&self) -> &CallDescription {
+        &self.description
+    }
+}
+
 impl CallSpec {
-    /// The longest it may run.
-    pub fn run_limit(&self) -> Duration {
-        Duration::from_millis(self.function.entry.limits.run_ms)
+    /// A plain call that is placed as its function says.
+    pub fn new(
+        description: CallDescription,
+        book: Arc<FunctionBook>,
+        user: Arc<UserAccount>,
+        tree: TreeSpec,
+    ) -> Self {
+        let entry = &description.entry;
+        let pin = entry.options.pin.clone();
+        Self {
+            needs: CallNeeds { policy: entry.options.policy, pin, wasm: entry.wasm },
+            description: Arc::new(description),
+            book,
+            user,
+            share: None,
+            tree,
+            above: Arc::default(),
+            role: CallRole::Plain,
+        }
+    }
+
+    /// The call that another node sent, with room for all of its input.
+    pub(super) fn from_wire(
+        accounts: &CallAccounts,
+        key: FunctionKey,
+        start: StartCall,
+        input: Bytes,
+    ) -> Result<Self, CallError> {
+        let TreeContext { root, home, term, left_ms, depth, trace, caller_span, .. } = start.tree;
+        let deadline = clock::now() + Duration::from_millis(left_ms).min(MAX_DEADLINE);
+        let tree = TreeSpec { root, home, term, deadline, depth, trace, caller_span };
+        let user = accounts.user(&key.user);
+        let LocalFunction { key, entry, book } = accounts.version(key, &start);
+        let StartCall { call, args, seat, above, .. } = start;
+        let description = CallDescription { call, key, entry, start: start.entry, args, input };
+        let mut spec = Self::new(description, book, user, tree);
+        spec.share = Some(accounts.budget.take(&spec.user, start.input_len as usize)?);
+        spec.above = above.into();
+        spec.role = seat.map_or(CallRole::Plain, |(seat, ticket)| CallRole::Rank(seat, ticket));
+        // The sender has chosen this node.
+        spec.needs.pin.clear();
+        Ok(spec)
+    }
+
+    /// The version of the function that it runs.
+    pub fn function(&self) -> LocalFunction {
+        LocalFunction { key: self.key.clone(), entry: self.entry.clone(), book: self.book.clone() }
+    }
+
+    /// Whether its function has as many instances here as it may.
+    pub(super) fn is_at_limit(&self) -> bool {
+        self.book.live() >= self.entry.limits.instances as usize
     }
 
     /// The call that chained it; none of a root.
@@ -175,30 +133,22 @@ impl CallSpec {
         self.above.last().copied().or(root)
     }
 
-    /// What is above its children.
-    pub fn above_children(&self) -> Arc<[CallId]> {
-        match self.tree.depth {
-            0 => Arc::default(),
-            _ => self.above.iter().copied().chain([self.call]).collect(),
-        }
-    }
-
     /// The name under which its work is summed.
     pub fn label(&self) -> String {
         match self.start {
-            CallEntry::Main => self.function.key.name.to_string(),
-            CallEntry::Table(index) => format!("{}@{index}", self.function.key.name),
+            CallEntry::Main => self.key.name.to_string(),
+            CallEntry::Table(index) => format!("{}@{index}", self.key.name),
         }
     }
 
     /// The message that asks another node to run it.
     pub fn to_wire(&self, attempt: Attempt, clock: u64, may_queue: bool) -> StartCall {
-        let entry = &self.function.entry;
+        let entry = &self.entry;
         StartCall {
             call: self.call,
             attempt,
-            user: self.function.key.user.to_string(),
-            name: self.function.key.name.to_string(),
+            user: self.key.user.to_string(),
+            name: self.key.name.to_string(),
             version: entry.version,
             wasm: entry.wasm,
             limits: entry.limits.clone(),
@@ -219,7 +169,7 @@ impl CallSpec {
             above: self.above.to_vec(),
             may_queue,
             seat: match &self.role {
-                CallRole::Rank(seat, ticket) => Some((RankSeat::clone(seat), *ticket)),
+                CallRole::Rank(seat, ticket) => Some((seat.clone(), *ticket)),
                 _ => None,
             },
         }

@@ -6,9 +6,9 @@ use std::str::FromStr;
 
 use super::exit::{CliError, ExitCodes};
 use super::out;
-use crate::calls::jobs::HostSpec;
 use crate::config::text;
 use crate::id::NodeId;
+use crate::jobs::HostSpec;
 
 /// Largest hosts file, in bytes: batch systems write a line for each rank.
 const MAX_FILE: u64 = 4 << 20;

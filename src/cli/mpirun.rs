@@ -23,8 +23,8 @@ use super::{GlobalArgs, bundle, late, left, out, program};
 use crate::api::calls::{CallView, ErrorView};
 use crate::api::query::encode;
 use crate::calls::MAX_DEADLINE;
-use crate::calls::jobs::{HostSpec, RankMapping};
 use crate::id::FunctionKey;
+use crate::jobs::{HostSpec, RankMapping};
 
 /// Arguments of `faasm mpirun`.
 #[derive(Debug, Args)]

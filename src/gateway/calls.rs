@@ -14,6 +14,7 @@ use crate::api::calls::{
     CallView, CallsView, CancelledView, StdinView, SubmittedView, SummaryView,
 };
 use crate::id::Name;
+use crate::records::follow::LogFollower;
 use crate::wire::calls::INLINE_MAX;
 use crate::wire::records::{ListRows, MAX_ROWS};
 
@@ -26,7 +27,7 @@ pub async fn list(
 ) -> HandlerResult {
     let CallsFilter { most, user, recorded } = request::listed(query.as_deref())?;
     user.as_ref().map_or(Ok(()), |user| principal.check(user))?;
-    let calls = &gateway.handles.calls;
+    let records = &gateway.handles.records;
     if let Some(recorded) = recorded {
         let list = ListRows {
             user: user.as_ref().or(principal.only()).map(Name::to_string).unwrap_or_default(),
@@ -37,7 +38,7 @@ pub async fn list(
             most: u32::try_from(most).unwrap_or(MAX_ROWS).min(MAX_ROWS),
         };
         let most = list.most as usize;
-        let mut rows = calls.recorded_calls(list).await;
+        let mut rows = records.recorded_calls(list).await;
         // What a removed user of the same name had is nobody's.
         let since_us = principal.only().map_or(0, |_| principal.since_ms * 1000);
         rows.retain(|row| row.requested_us >= since_us);
@@ -46,10 +47,7 @@ pub async fn list(
         let calls = rows.iter().map(SummaryView::from).collect();
         return state::json(StatusCode::OK, &CallsView { calls, next });
     }
-    let calls = match user.as_ref().or(principal.only()) {
-        None => calls.list(most).await,
-        Some(user) => calls.list_of(user, most).await,
-    };
+    let calls = records.living(user.as_ref().or(principal.only()), most).await;
     let calls = calls.iter().map(SummaryView::from).collect();
     state::json(StatusCode::OK, &CallsView { calls, next: None })
 }
@@ -61,10 +59,10 @@ pub async fn show(
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
     let wait = request::wait(query.as_deref())?;
-    let calls = &gateway.handles.calls;
+    let records = &gateway.handles.records;
     let record = match wait.is_zero() {
-        true => calls.record(call).await?,
-        false => calls.wait(call, wait).await?,
+        true => records.record(call).await?,
+        false => records.wait(call, wait).await?,
     };
     state::json(StatusCode::OK, &CallView::from(&record))
 }
@@ -76,7 +74,7 @@ pub async fn retry(
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
     request::nothing(query.as_deref())?;
-    let call = gateway.handles.calls.retry(call).await?;
+    let call = gateway.handles.invoker.retry(call).await?;
     state::json(StatusCode::ACCEPTED, &SubmittedView { call: call.to_string() })
 }
 
@@ -87,8 +85,8 @@ pub async fn cancel(
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
     request::nothing(query.as_deref())?;
-    gateway.handles.calls.cancel(call).await?;
-    state::json(StatusCode::OK, &CancelledView { cancelled: call.to_string() })
+    let ended = gateway.handles.records.cancel(call).await?.as_ref().map(CallView::from);
+    state::json(StatusCode::OK, &CancelledView { cancelled: call.to_string(), ended })
 }
 
 /// `GET /v1/calls/{id}/output`; with `?failed` also what a call left that failed.
@@ -98,7 +96,9 @@ pub async fn output(
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
     let failed = request::flag(query.as_deref(), "failed")?;
-    Ok(state::bytes(gateway.handles.calls.output_even(call, failed).await?))
+    let records = &gateway.handles.records;
+    let output = if failed { records.last_output(call).await } else { records.output(call).await };
+    Ok(state::bytes(output?))
 }
 
 /// `GET /v1/calls/{id}/logs`: when it ended; with `?follow` from now on, as it is written.
@@ -107,11 +107,11 @@ pub async fn logs(
     CallPath(call): CallPath,
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
-    let calls = &gateway.handles.calls;
+    let records = &gateway.handles.records;
     if request::flag(query.as_deref(), "follow")? {
-        return Ok(jobs::followed(calls.follower(call).await?));
+        return Ok(jobs::followed(LogFollower::of(records, call).await?));
     }
-    Ok(state::bytes(calls.log(call).await?))
+    Ok(state::bytes(records.log(call).await?))
 }
 
 /// `PUT /v1/calls/{id}/stdin`: what comes on a job's stdin while it runs, at most 64 KiB at once.
@@ -124,6 +124,6 @@ pub async fn stdin(
     let (head, sent) = request.into_parts();
     let (at, last) = request::stdin(head.uri.query())?;
     let sent = body::read(sent, INLINE_MAX, &gateway.budget.of(&principal.name)).await?;
-    let at = gateway.handles.calls.type_into(call, at, sent.bytes.clone(), last).await?;
+    let at = gateway.handles.records.type_into(call, at, sent.bytes.clone(), last).await?;
     state::json(StatusCode::OK, &StdinView { at })
 }

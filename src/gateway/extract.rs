@@ -65,7 +65,7 @@ impl FromRequestParts<Arc<GatewayState>> for CallPath {
         let call = call_id(parts, gateway).await?;
         let principal = RequestPrincipal::from_request_parts(parts, gateway).await?;
         if let Some(user) = principal.only() {
-            gateway.handles.calls.owned_by(call, user, principal.since_ms).await?;
+            gateway.handles.records.owned_by(call, user, principal.since_ms).await?;
         }
         Ok(Self(call))
     }

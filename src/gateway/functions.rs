@@ -66,7 +66,8 @@ pub async fn put(
     let (limits, options) = upload::parse(head.uri.query())?;
     let settings = Arc::new(upload::settings(&head.headers)?);
     let handles = &gateway.handles;
-    let allowed = || handles.functions.network_rules(&handles.calls.network_of(&key.user));
+    let allowed =
+        || handles.functions.network_rules(&handles.calls.node.registry.network(&key.user));
     upload::check_network(&key.user, &settings.network, allowed)?;
     upload::check_pins(&options.pin, || handles.consensus.members())?;
     let budget = gateway.budget.of(&principal.name);

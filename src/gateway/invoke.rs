@@ -16,8 +16,8 @@ use super::state::{self, GatewayState, HandlerResult};
 use super::upload::check_pins;
 use super::{body, jobs};
 use crate::api::calls::{CALL_HEADER, NODE_HEADER, RESULT_HEADER, SubmittedView};
-use crate::calls::FinishedCall;
 use crate::errno::Errno;
+use crate::records::FinishedCall;
 
 /// Runs a function: its output with its result in a header, or 202 with the call's id.
 pub async fn invoke(
@@ -27,7 +27,7 @@ pub async fn invoke(
     request: Request,
 ) -> HandlerResult {
     let (head, body) = request.into_parts();
-    let InvocationRequest { mut invoke, detached, stream, due_ms } =
+    let InvocationRequest { mut invoke, detached, stream, fail_status, due_ms } =
         InvocationRequest::parse(key, head.uri.query(), &head.headers)?;
     in_service(&gateway)?;
     check_pins(&invoke.pin, || gateway.handles.consensus.members())?;
@@ -48,21 +48,26 @@ pub async fn invoke(
         trace = %format_args!("{:032x}", invoke.trace)
     );
     if let Some(due_ms) = due_ms {
-        let call = gateway.handles.calls.submit_at(invoke, due_ms).instrument(span).await?;
+        let call = gateway.handles.invoker.submit_at(invoke, due_ms).instrument(span).await?;
         return state::json(StatusCode::ACCEPTED, &SubmittedView { call: call.to_string() });
     }
     if detached {
-        let call = gateway.handles.calls.submit(invoke).instrument(span).await?;
+        let call = gateway.handles.invoker.submit(invoke).instrument(span).await?;
         return state::json(StatusCode::ACCEPTED, &SubmittedView { call: call.to_string() });
     }
     if stream {
-        let streamed = gateway.handles.calls.stream(invoke).instrument(span).await?;
+        let streamed = gateway.handles.invoker.stream(invoke).instrument(span).await?;
         return Ok(jobs::streamed(streamed));
     }
     // Awaited here, not spawned: when the client leaves, this future is dropped and with it the
     // call.
-    let finished = gateway.handles.calls.invoke(invoke).instrument(span).await?;
-    finish(finished)
+    let finished = gateway.handles.invoker.invoke(invoke).instrument(span).await?;
+    let is_bad = fail_status && finished.result != Ok(0);
+    let mut response = finish(finished)?;
+    if is_bad {
+        *response.status_mut() = StatusCode::BAD_GATEWAY;
+    }
+    Ok(response)
 }
 
 /// A draining node makes no new calls: they would be lost when it is removed.

@@ -10,10 +10,10 @@ use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use super::error::ApiError;
 use super::state;
 use crate::api::calls::CALL_HEADER;
-use crate::calls::InvokeRequest;
-use crate::calls::jobs::follow::{LogFollower, StreamedCall};
-use crate::calls::jobs::{HostSpec, JobSpec, RankMapping};
 use crate::gateway::query;
+use crate::jobs::{HostSpec, JobSpec, RankMapping};
+use crate::records::InvokeRequest;
+use crate::records::follow::{LogFollower, StreamedCall};
 
 /// Most hosts of a job.
 const MAX_HOSTS: usize = 1024;
@@ -80,16 +80,9 @@ impl JobParameters {
 /// The answer to a call whose output is read while it runs: what it writes, as it does; then the
 /// body ends, and the call's record has its result. A reader that leaves before cancels it.
 pub fn streamed(call: StreamedCall) -> Response {
-    let id = state::id_header(call.call);
+    let id = state::id_header(call.call());
     let body = Body::from_stream(stream::unfold(call, |mut call| async move {
-        match call.next().await {
-            Some(part) => Some((Ok::<_, Infallible>(part), call)),
-            None => {
-                // Its record is there when the body ends.
-                let _ended = call.result().await;
-                None
-            }
-        }
+        Some((Ok::<_, Infallible>(call.next().await?), call))
     }));
     let mut response = plain(body);
     response.headers_mut().insert(HeaderName::from_static(CALL_HEADER), id);

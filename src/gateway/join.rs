@@ -245,7 +245,7 @@ pub async fn this(
         node: handles.node.to_string(),
         draining,
         voter: me.is_some_and(|member| member.voter),
-        calls: handles.calls.living_here(),
+        calls: handles.records.living_here(),
         blobs: wanting,
         results: 0,
         shards: if draining { handles.consensus.shards().kept_by(handles.node) } else { 0 },

@@ -145,7 +145,7 @@ pub async fn serve(setup: GatewaySetup) -> Result<GatewayServer, ServeError> {
     let recorder = telemetry::init_metrics();
     metrics::describe();
     let upkeep = tokio::spawn(keep_up(recorder.clone()));
-    let (users, calls) = (handles.consensus.watch_users(), handles.calls.clone());
+    let (users, calls) = (handles.consensus.watch_users(), handles.call_service());
     let copies = handles.state.local().clone();
     let consensus = handles.consensus.clone();
     let directory =

@@ -53,7 +53,7 @@ fn ready_view(gateway: &GatewayState) -> ReadyView {
     ReadyView {
         node: handles.node.to_string(),
         incarnation: handles.incarnation.to_string(),
-        ready: handles.scheduler.accepting() && handles.calls.has_caught_up(),
+        ready: handles.scheduler.accepting() && handles.catch_up.is_done(&handles.consensus),
         leader: handles.consensus.status().leader.map(|node| node.to_string()),
     }
 }

@@ -8,12 +8,13 @@ use http::HeaderMap;
 use super::error::ApiError;
 use super::jobs::JobParameters;
 use super::upload;
-use crate::calls::{InvokeRequest, MAX_DEADLINE};
+use crate::calls::MAX_DEADLINE;
 use crate::clock::now_us;
 use crate::config::units::parse_duration;
 use crate::gateway::query;
 use crate::id::{CallId, FunctionKey, Name};
 use crate::instance::VARIABLE;
+use crate::records::InvokeRequest;
 use crate::telemetry::parse_traceparent;
 use crate::wire::records::RowPhase;
 
@@ -29,8 +30,7 @@ const MAX_LIST: usize = 10_000;
 /// How much later a call may begin, in milliseconds: a year.
 const LATEST: u64 = 366 * 24 * 3_600_000;
 
-const ALLOWED: &str =
-    "async, at, in, timeout, arg, env, policy, node, mpi, map_by, hosts, tag_output, stdin, stream";
+const ALLOWED: &str = "async, at, in, timeout, arg, env, policy, node, mpi, map_by, hosts, tag_output, stdin, stream, fail";
 
 /// An invocation, but for its input.
 #[derive(Debug)]
@@ -41,6 +41,8 @@ pub struct InvocationRequest {
     pub detached: bool,
     /// Whether the answer is what it writes, as it does.
     pub stream: bool,
+    /// Whether a result other than 0 is answered with 502.
+    pub fail_status: bool,
     /// When it is due, in milliseconds since 1970, if it is not to begin at once.
     pub due_ms: Option<u64>,
 }
@@ -53,6 +55,7 @@ impl InvocationRequest {
         headers: &HeaderMap,
     ) -> Result<Self, ApiError> {
         let (mut detached, mut stream, mut due_ms) = (false, false, None);
+        let mut fail_status = false;
         let mut job = JobParameters::default();
         let (trace, caller_span) = trace(headers);
         let mut invoke = InvokeRequest {
@@ -77,6 +80,8 @@ impl InvocationRequest {
                 "policy" => invoke.policy = Some(upload::policy(&value)?),
                 "node" => invoke.pin = upload::pins(&name, &value)?,
                 "stream" => stream = query::switch(&name, &value)?,
+                "fail" if value.trim().eq_ignore_ascii_case("status") => fail_status = true,
+                "fail" => return Err(query::bad("fail", "expected `status`")),
                 _ if job.takes(&name, &value)? => {}
                 _ => return Err(query::unknown(&name, ALLOWED)),
             }
@@ -89,7 +94,11 @@ impl InvocationRequest {
         if due_ms.is_some() && (stream || invoke.job.is_some()) {
             return Err(query::bad("at", "not with stream, nor of an MPI job"));
         }
-        Ok(Self { invoke, detached, stream, due_ms })
+        if fail_status && (detached || stream || due_ms.is_some()) {
+            let why = "not with async, at, in or stream: their status is sent before the call ends";
+            return Err(query::bad("fail", why));
+        }
+        Ok(Self { invoke, detached, stream, fail_status, due_ms })
     }
 }
 
@@ -174,7 +183,7 @@ pub fn listed(query: Option<&str>) -> Result<CallsFilter, ApiError> {
 }
 
 fn phases(value: &str) -> Result<Vec<RowPhase>, ApiError> {
-    let phase = |word: &str| match word.trim() {
+    let phase = |word: &str| match word.trim().to_ascii_lowercase().as_str() {
         "all" => Ok(Vec::new()),
         "queued" => Ok(vec![RowPhase::Waiting]),
         "running" => Ok(vec![RowPhase::Running]),

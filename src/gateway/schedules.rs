@@ -12,9 +12,9 @@ use super::request::{self, InvocationRequest};
 use super::state::{self, GatewayState, HandlerResult};
 use super::{body, query};
 use crate::api::calls::{DeletedView, ScheduleView, SchedulesView};
-use crate::calls::schedules::{ScheduleRule, ScheduleSummary};
 use crate::errno::Errno;
 use crate::id::{FunctionKey, Name};
+use crate::records::schedules::{self, ScheduleRule, ScheduleSummary};
 
 /// `GET /v1/schedules`: the caller's own, or all for an admin.
 pub async fn list(
@@ -24,7 +24,8 @@ pub async fn list(
 ) -> HandlerResult {
     let user = request::user(query.as_deref())?;
     user.as_ref().map_or(Ok(()), |user| principal.check(user))?;
-    let found = gateway.handles.calls.schedules(user.as_ref().or(principal.only())).await?;
+    let found =
+        schedules::list(&gateway.handles.records, user.as_ref().or(principal.only())).await?;
     let schedules = found.iter().map(view).collect();
     state::json(StatusCode::OK, &SchedulesView { schedules })
 }
@@ -56,7 +57,12 @@ pub async fn put(
     let others = others.collect::<Vec<_>>().join("&");
     let key = FunctionKey { user: schedule.user.clone(), name: function };
     let parsed = InvocationRequest::parse(key, Some(&others), &head.headers)?;
-    if parsed.stream || parsed.detached || parsed.due_ms.is_some() || parsed.invoke.job.is_some() {
+    if parsed.stream
+        || parsed.fail_status
+        || parsed.detached
+        || parsed.due_ms.is_some()
+        || parsed.invoke.job.is_some()
+    {
         let why =
             "a schedule takes timeout, arg, env, policy and node beside cron, zone and function";
         return Err(ApiError::invalid(why));
@@ -67,8 +73,8 @@ pub async fn put(
     invoke.input = std::mem::take(&mut held.bytes);
     let rule = ScheduleRule { cron, zone };
     let function = invoke.key.name.to_string();
-    let calls = &gateway.handles.calls;
-    let next_ms = calls.add_schedule(&schedule.name, rule.clone(), invoke).await?;
+    let next_ms =
+        schedules::add(&gateway.handles.invoker, &schedule.name, rule.clone(), invoke).await?;
     let (user, name) = (schedule.user.to_string(), schedule.name.to_string());
     state::json(StatusCode::OK, &view(&ScheduleSummary { user, name, function, rule, next_ms }))
 }
@@ -80,7 +86,7 @@ pub async fn delete(
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
     request::nothing(query.as_deref())?;
-    if !gateway.handles.calls.remove_schedule(&schedule.user, &schedule.name).await? {
+    if !schedules::remove(&gateway.handles.records, &schedule.user, &schedule.name).await? {
         let detail = format!("there is no schedule {schedule}; `faasm schedule ls` lists them");
         return Err(ApiError::new(Errno::NoEnt, detail));
     }

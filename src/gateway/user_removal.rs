@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::middleware::AdmittedRoutes;
-use crate::calls::Calls;
+use crate::call_service::CallService;
 use crate::consensus::membership::users::UserTable;
 use crate::id::Name;
 use crate::state::local::LocalTier;
@@ -21,18 +21,18 @@ const LOOKS: [Duration; 3] =
 pub async fn follow(
     mut users: watch::Receiver<Arc<UserTable>>,
     front: Arc<AdmittedRoutes>,
-    calls: Calls,
+    service: CallService,
     copies: LocalTier,
 ) {
     let mut before = users.borrow_and_update().clone();
     while users.changed().await.is_ok() {
         let now = users.borrow_and_update().clone();
-        calls.limit_users(&now);
+        service.calls.accounts.update_quotas();
         for name in removed(&before, &now) {
-            calls.end_user(&name);
+            service.records.end_user(&name);
             front.lanes.forget(&name);
             copies.forget_user(&name);
-            tokio::spawn(look_again(users.clone(), name, calls.clone(), copies.clone()));
+            tokio::spawn(look_again(users.clone(), name, service.clone(), copies.clone()));
         }
         before = now;
     }
@@ -42,7 +42,7 @@ pub async fn follow(
 async fn look_again(
     users: watch::Receiver<Arc<UserTable>>,
     name: Name,
-    calls: Calls,
+    service: CallService,
     copies: LocalTier,
 ) {
     for pause in LOOKS {
@@ -50,7 +50,7 @@ async fn look_again(
         if users.borrow().get(name.as_str()).is_some() {
             return;
         }
-        calls.end_user(&name);
+        service.records.end_user(&name);
         copies.forget_user(&name);
     }
 }

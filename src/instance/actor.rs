@@ -108,7 +108,7 @@ impl Actor for InstanceActor {
         task: Self::Msg,
         (): &mut (),
     ) -> Result<(), ActorProcessingErr> {
-        let span = task.span.clone();
+        let span = task.job.span.clone();
         self.crew.runner.run(*task).instrument(span).await;
         if self.crew.idle.push(myself.clone()).is_err() {
             myself.stop(None);

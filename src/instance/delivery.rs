@@ -1,93 +1,28 @@
 //! The promise that every job gets exactly one outcome, whatever happens to it.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::count::InstanceCount;
-use super::job::{CallControl, CallHost, FunctionJob, JobOutcome};
-use super::values::StateSpace;
+use super::job::{FunctionJob, JobOutcome};
 use crate::clock::now_us;
 use crate::errno::{CallError, Errno};
-use crate::files::{FileTrees, TreeMount};
-use crate::id::{CallId, FunctionKey};
-use crate::wire::calls::{CallEntry, CallTimes};
-use crate::wire::function::FunctionEntry;
+use crate::wire::calls::CallTimes;
 
-/// A job without its promise: what is to be run.
-pub struct JobOrder {
-    /// The call.
-    pub call: CallId,
-    /// Its function.
-    pub key: FunctionKey,
-    /// Module and limits.
-    pub entry: Arc<FunctionEntry>,
-    /// Where it begins.
-    pub start: CallEntry,
-    /// Arguments of `main`, after the function's name.
-    pub args: Vec<String>,
-    /// The input.
-    pub input: Bytes,
-    /// Cancel and deadline.
-    pub control: Arc<CallControl>,
-    /// Chaining.
-    pub host: Arc<dyn CallHost>,
-    /// State.
-    pub state: Option<Arc<dyn StateSpace>>,
-    /// Files.
-    pub files: Option<Arc<dyn FileTrees>>,
-    /// Files of its job.
-    pub job_tree: Option<Arc<TreeMount>>,
-    /// Its rank in an MPI job.
-    pub rank: Option<Box<dyn Any + Send + Sync>>,
-}
-
-/// A job on its way: the order, and the promise.
+/// A job on its way, and the promise.
 pub struct JobTask {
-    /// What to run.
-    pub order: JobOrder,
+    /// What to run. Its `done` has moved into the delivery.
+    pub job: FunctionJob,
     /// Where the outcome goes.
     pub delivery: OutcomeDelivery,
-    /// The call's span.
-    pub span: tracing::Span,
 }
 
 impl JobTask {
     /// Takes a job whose place in `count` was taken.
-    pub fn new(job: FunctionJob, count: Arc<InstanceCount>) -> Self {
-        let FunctionJob {
-            call,
-            key,
-            entry,
-            start,
-            args,
-            input,
-            control,
-            host,
-            state,
-            files,
-            job_tree,
-            rank,
-            span,
-            done,
-        } = job;
-        let delivery = OutcomeDelivery { done: Some(done), count: Some(count) };
-        let order = JobOrder {
-            call,
-            key,
-            entry,
-            start,
-            args,
-            input,
-            control,
-            host,
-            state,
-            files,
-            job_tree,
-            rank,
-        };
-        Self { order, delivery, span }
+    pub fn new(mut job: FunctionJob, count: Arc<InstanceCount>) -> Self {
+        let done = std::mem::replace(&mut job.done, Box::new(drop));
+        Self { job, delivery: OutcomeDelivery { done: Some(done), count: Some(count) } }
     }
 }
 

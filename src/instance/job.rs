@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
+use parking_lot::Mutex;
 
 use super::guest_clock::UserClock;
 use super::network::NetworkPolicy;
@@ -20,8 +21,9 @@ use crate::id::{CallId, FunctionKey};
 use crate::wire::calls::{CallEntry, CallTimes};
 use crate::wire::function::FunctionEntry;
 
-/// One call to run.
-pub struct FunctionJob {
+/// What a call runs. Made once on a node, and shared by all that have to do with the call.
+#[derive(Debug, Clone)]
+pub struct CallDescription {
     /// The call.
     pub call: CallId,
     /// Its function.
@@ -34,6 +36,12 @@ pub struct FunctionJob {
     pub args: Vec<String>,
     /// The input.
     pub input: Bytes,
+}
+
+/// One call to run, with what it may use.
+pub struct FunctionJob {
+    /// The call.
+    pub call: Arc<CallDescription>,
     /// Cancel and deadline; shared with whoever may end the call.
     pub control: Arc<CallControl>,
     /// Chaining and slot accounting.
@@ -201,6 +209,8 @@ pub struct CallControl {
     ran_ns: AtomicU64,
     /// When that began, in nanoseconds of [`ticks`]; 0 when it does not run.
     polled_at: AtomicU64,
+    /// The bytes of its log, until it ends.
+    pub(super) printed: Mutex<Vec<u8>>,
 }
 
 /// Nanoseconds since some moment in this process; never 0.
@@ -253,6 +263,13 @@ impl CallControl {
         }
         self.waker.register(cx.waker());
         self.ended()
+    }
+
+    /// What it has printed from a byte on, at most `most`; nothing once it has ended.
+    pub fn printed(&self, from: usize, most: usize) -> Bytes {
+        let printed = self.printed.lock();
+        let rest = printed.get(from..).unwrap_or_default();
+        Bytes::copy_from_slice(&rest[..rest.len().min(most)])
     }
 
     /// Counts what it does as time that it ran.

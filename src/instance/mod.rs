@@ -58,7 +58,9 @@ mod wasm_instance;
 use std::sync::Arc;
 
 pub use ending::GuestStop;
-pub use job::{CallControl, CallHost, ChainTarget, EndReason, FunctionJob, JobOutcome};
+pub use job::{
+    CallControl, CallDescription, CallHost, ChainTarget, EndReason, FunctionJob, JobOutcome,
+};
 pub use ranks::{RankNews, RankSpace};
 pub use setup::{FunctionSetup, FunctionStartError, machine_memory};
 pub use state::{InstanceState, VARIABLE};

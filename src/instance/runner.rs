@@ -9,9 +9,9 @@ use tokio::runtime::Handle;
 
 use super::ModuleError;
 use super::count::InstanceCount;
-use super::delivery::{JobOrder, JobTask};
+use super::delivery::JobTask;
 use super::files::{self, FileSource, FileSpace, InstanceFiles, PathManner, RankFolder};
-use super::job::{CallControl, JobOutcome};
+use super::job::{CallControl, FunctionJob, JobOutcome};
 use super::left::LeftByInstance;
 use super::loader::ModuleLoader;
 use super::metrics::FunctionMetrics;
@@ -24,6 +24,7 @@ use crate::budget::ByteBudget;
 use crate::clock::now_us;
 use crate::errno::{CallError, Errno};
 use crate::files::FileError;
+use crate::id::BlobHash;
 use crate::wire::calls::CallTimes;
 
 /// An instance with more memory than this, in bytes, is taken down on the control runtime's
@@ -56,19 +57,19 @@ impl InstanceRunner {
     /// Runs a task to its outcome. When the future is dropped, or panics, the outcome is
     /// `FAASM_EFAILED`.
     pub async fn run(&self, task: JobTask) {
-        let JobTask { mut order, delivery, .. } = task;
-        let control = order.control.clone();
+        let JobTask { mut job, delivery } = task;
+        let control = job.control.clone();
         let mut cell = None;
         // Boxed, since every future around it would have room for it, some twice; and a waiting
         // call should be small.
-        let guest = Box::pin(self.drive(&mut order, &mut cell));
+        let guest = Box::pin(self.drive(&mut job, &mut cell));
         let mut result = self.watch(&control, guest).await;
         // The slot is free before anyone hears of the end.
         let mut left = match cell {
             Some(cell) => self.take_down(cell).await,
             None => LeftByInstance::default(),
         };
-        if let Err(error) = left.keep(&order.host, &self.control).await {
+        if let Err(error) = left.keep(&job.host, &self.control).await {
             result = result.and(Err(error));
         }
         let LeftByInstance { output, log, .. } = left;
@@ -79,6 +80,8 @@ impl InstanceRunner {
         };
         self.meters.ended(&result);
         let times = CallTimes { accepted_us: 0, started_us, ended_us };
+        // What its children left is given back before anyone hears of the end, too.
+        drop(job);
         delivery.deliver(JobOutcome { result, output, log, times });
     }
 
@@ -95,21 +98,21 @@ impl InstanceRunner {
 
     async fn drive(
         &self,
-        order: &mut JobOrder,
+        job: &mut FunctionJob,
         slot: &mut Option<WasmInstance>,
     ) -> Result<u8, CallError> {
-        let module = self.module(order).await?;
-        order.control.set_started_us(now_us());
-        order.host.started();
+        let module = self.module(job.call.entry.wasm).await?;
+        job.control.set_started_us(now_us());
+        job.host.started();
         let timed = self.meters.started().then(Instant::now);
-        let manner = match (module.exports.names_whole_paths, order.rank.is_some()) {
+        let manner = match (module.exports.names_whole_paths, job.rank.is_some()) {
             (true, _) => PathManner::Whole,
             (false, true) => PathManner::Either,
             (false, false) => PathManner::Confined,
         };
-        let state = match order.rank.is_some() {
-            true => self.rank(order, manner).await?,
-            false => self.function(order, manner),
+        let state = match job.rank.is_some() {
+            true => self.rank(job, manner).await?,
+            false => self.function(job, manner),
         };
         let (module, warm) = module.next();
         let cell = slot.insert(WasmInstance::new(module.clone(), warm, state));
@@ -117,51 +120,54 @@ impl InstanceRunner {
         if let Some(begun) = timed {
             self.meters.instantiated(begun.elapsed());
         }
-        cell.run(&module, instance, order.start).await
+        cell.run(&module, instance, job.call.start).await
     }
 
-    fn function(&self, order: &mut JobOrder, manner: PathManner) -> InstanceState {
+    fn function(&self, job: &mut FunctionJob, manner: PathManner) -> InstanceState {
         let files = InstanceFiles::Unused(FileSource {
-            trees: order.files.take(),
-            user: order.key.user.clone(),
-            directory: order.entry.settings.directory.clone(),
+            trees: job.files.take(),
+            user: job.call.key.user.clone(),
+            directory: job.call.entry.settings.directory.clone(),
             budget: self.budget.clone(),
             manner,
         });
-        InstanceState::new(order, self, files, Vec::new())
+        InstanceState::new(job, self, files, Vec::new())
     }
 
     /// A rank has the files of its job together with the others; without those it has what came with its input for
     /// itself, and gives it back.
     async fn rank(
         &self,
-        order: &mut JobOrder,
+        job: &mut FunctionJob,
         manner: PathManner,
     ) -> Result<InstanceState, CallError> {
         let failed = |error: FileError| {
             let why = format!("the files that go with the job cannot be put in place: {error}");
             CallError::new(Errno::Failed, why)
         };
-        if let Some(tree) = order.job_tree.take() {
+        if let Some(tree) = job.job_tree.take() {
             let how = (manner, &self.budget);
-            let found = files::shared(&mut order.input, tree, how).await.map_err(failed)?;
+            let found = files::shared(&mut Arc::make_mut(&mut job.call).input, tree, how)
+                .await
+                .map_err(failed)?;
             if let Some((space, given)) = found {
-                return Ok(InstanceState::new(order, self, InstanceFiles::Ready(space), given));
+                return Ok(InstanceState::new(job, self, InstanceFiles::Ready(space), given));
             }
         }
-        let (folder, given) =
-            RankFolder::of(&mut order.input, &self.budget).await.map_err(failed)?;
+        let (folder, given) = RankFolder::of(&mut Arc::make_mut(&mut job.call).input, &self.budget)
+            .await
+            .map_err(failed)?;
         let files = InstanceFiles::Ready(FileSpace::new(folder.folder.clone(), manner));
-        let mut state = InstanceState::new(order, self, files, given);
+        let mut state = InstanceState::new(job, self, files, given);
         state.folder = Some(folder);
         Ok(state)
     }
 
-    async fn module(&self, order: &JobOrder) -> Result<Arc<ReadyModule>, CallError> {
-        if let Some(ready) = self.modules.ready(&order.entry.wasm) {
+    async fn module(&self, wasm: BlobHash) -> Result<Arc<ReadyModule>, CallError> {
+        if let Some(ready) = self.modules.ready(&wasm) {
             return Ok(ready);
         }
-        let loaded = self.modules.load(order.entry.wasm, None).await;
+        let loaded = self.modules.load(wasm, None).await;
         loaded.map_err(|error| match &error {
             ModuleError::Invalid(_) => CallError::new(Errno::Failed, error.to_string()),
             ModuleError::Unavailable(_) => CallError::new(Errno::Unavailable, error.to_string()),

@@ -8,10 +8,9 @@ use bytes::Bytes;
 use tokio::runtime::Handle;
 use wasmtime::{Memory, StoreContextMut, UpdateDeadline};
 
-use super::delivery::JobOrder;
 use super::ending::GuestStop;
 use super::files::{InstanceFiles, RankFolder};
-use super::job::{CallControl, CallHost};
+use super::job::{CallControl, CallDescription, CallHost, FunctionJob};
 use super::libraries::LoadedLibraries;
 use super::log::GuestLog;
 use super::memory::budget::MemoryGrowth;
@@ -22,7 +21,6 @@ use super::runner::InstanceRunner;
 use super::turns::{ComputePace, LongCallPermit, LongCallTurns, SliceVerdict, yield_now};
 use super::views::ValueViews;
 use crate::errno::{CallError, Errno};
-use crate::id::Name;
 use crate::instance::host::mappings::ProgramBreak;
 use crate::instance::host::wasi::WasiState;
 use crate::wire::function::FunctionLimits;
@@ -31,8 +29,8 @@ use crate::wire::function::FunctionLimits;
 pub struct InstanceState {
     /// Chaining and slot accounting.
     pub host: Arc<dyn CallHost>,
-    /// The input.
-    pub input: Bytes,
+    /// Its function, arguments and input.
+    pub call: Arc<CallDescription>,
     /// What is left to read of stdin, which begins as its input.
     pub stdin: Bytes,
     /// How many bytes came on stdin since, as long as a rank may hope for more.
@@ -41,14 +39,8 @@ pub struct InstanceState {
     pub output: Bytes,
     /// stdout and stderr.
     pub log: GuestLog,
-    /// Its user.
-    pub user: Name,
     /// How long it ran.
     pub control: Arc<CallControl>,
-    /// The function's name: the first argument of `main`.
-    pub name: Name,
-    /// The others.
-    pub args: Vec<String>,
     /// The function's limits.
     pub limits: FunctionLimits,
     /// Memory taken.
@@ -92,62 +84,49 @@ pub struct InstanceState {
 /// Begins a variable of the environment among a call's arguments, which themselves never have it.
 pub const VARIABLE: char = '\0';
 
-/// Parts the variables of a call, which travel with its arguments behind a NUL each, from the arguments.
-fn split_arguments(all: Vec<String>) -> (Vec<String>, Vec<String>) {
-    let (mut variables, mut args) = (Vec::new(), Vec::new());
-    for text in all {
-        match text.strip_prefix(VARIABLE) {
-            Some(variable) => variables.push(variable.to_owned()),
-            None => args.push(text),
-        }
-    }
-    (variables, args)
-}
-
 impl InstanceState {
     /// For one call, which starts to run now with these files; `given`: what its job says to its environment.
     pub fn new(
-        order: &mut JobOrder,
+        job: &mut FunctionJob,
         shared: &InstanceRunner,
         files: InstanceFiles,
         mut given: Vec<String>,
     ) -> Self {
-        let (variables, args) = split_arguments(std::mem::take(&mut order.args));
-        given.extend(variables);
-        let mut limits = order.entry.limits.clone();
+        let call = &job.call;
+        given.extend(
+            call.args.iter().filter_map(|text| text.strip_prefix(VARIABLE)).map(str::to_owned),
+        );
+        let mut limits = call.entry.limits.clone();
         let places = shared.count.windows().clone();
-        let kept = if order.rank.is_some() { limits.rank_log() } else { limits.log };
-        if order.rank.is_some() {
+        let kept = if job.rank.is_some() { limits.rank_log() } else { limits.log };
+        if job.rank.is_some() {
             // Whoever follows the job reads all of it.
             limits.log = limits.log.max(FunctionLimits::RANK_PRINTS);
         }
         Self {
-            typed: order.rank.is_some().then_some(0),
-            host: order.host.clone(),
-            stdin: order.input.clone(),
-            input: std::mem::take(&mut order.input),
+            typed: job.rank.is_some().then_some(0),
+            host: job.host.clone(),
+            stdin: call.input.clone(),
+            call: call.clone(),
             output: Bytes::new(),
-            log: GuestLog::keeping(kept, limits.log),
-            user: order.key.user.clone(),
-            control: order.control.clone(),
-            name: order.key.name.clone(),
-            args,
+            log: GuestLog::new(job.control.clone(), kept, limits.log),
+            control: job.control.clone(),
             growth: MemoryGrowth::new(limits.memory, shared.budget.clone()),
             memory: None,
             regions: InstanceRegions::default(),
             program_break: None,
             libraries: LoadedLibraries::new(shared.modules.clone(), shared.libraries.clone()),
-            views: ValueViews::new(order.state.take(), order.call, order.key.user.clone(), places),
+            views: ValueViews::new(job.state.take(), call.call, call.key.user.clone(), places),
             primed: false,
             callbacks: 0,
             door: None,
-            mpi: order.rank.take(),
-            wasi: WasiState::new(files, order.entry.settings.clone(), given),
+            mpi: job.rank.take(),
+            wasi: WasiState::new(files, call.entry.settings.clone(), given),
             folder: None,
             network: GuestNetwork::new(
                 shared.network.clone(),
-                order.entry.clone(),
-                order.key.user.clone(),
+                call.entry.clone(),
+                call.key.user.clone(),
             ),
             fetched: None,
             failed: BTreeSet::new(),
@@ -157,6 +136,11 @@ impl InstanceState {
             permit: None,
             gate: shared.gate.clone(),
         }
+    }
+
+    /// The arguments of `main`, after the function's name.
+    pub fn args(&self) -> impl Iterator<Item = &str> {
+        self.call.args.iter().map(String::as_str).filter(|text| !text.starts_with(VARIABLE))
     }
 
     /// The guest begins to wait: a long-running one gives its turn up meanwhile.
@@ -219,17 +203,5 @@ impl InstanceState {
         let permit = state.permit.get_or_insert_default().clone();
         let next = permit.next(state.gate.clone());
         Ok(UpdateDeadline::YieldCustom(1, Box::pin(next)))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn variables_are_parted_from_arguments() {
-        let all = ["a", "\0A=1", "", "\0B="].map(str::to_owned).to_vec();
-        let (variables, args) = split_arguments(all);
-        assert_eq!((variables.join(" "), args), ("A=1 B=".into(), vec!["a".into(), String::new()]));
     }
 }

@@ -15,7 +15,7 @@
 //! | [`Scheduler`] | started again; its books survive | 5th: ends its reports |
 //! | [`State`] | a damaged copy is made again from the others; its thread is started again, a few times; then [the node ends](Node::ends) | 7th: ends its thread |
 //! | [`Worlds`] | keeps no task but one that follows the peers | 7th: ends that |
-//! | [`Calls`] | started again; its tables survive | 1st: takes no more, gives the living their grace; 4th: ends its clock |
+//! | [`CallService`] | started again; its tables survive | 1st: takes no more, gives the living their grace; 4th: ends its clock |
 //! | [`Monitor`] | spans that a collector does not take are dropped | 3rd: sends the spans that wait |
 //! | gateway | a failed request is answered with 500 | 1st: its answers close their connections; 2nd: takes no more, ends what is open |
 
@@ -32,9 +32,11 @@ use anyhow::Context;
 use futures_util::future::BoxFuture;
 use tokio::task::AbortHandle;
 
+use crate::actor::Supervised;
 use crate::blobs::{BlobSetup, Blobs};
 use crate::budget::ByteBudget;
-use crate::calls::{Calls, CallsSetup};
+use crate::call_service::CallService;
+use crate::calls::ports::CallPorts;
 use crate::certs;
 use crate::config::NodeConfig;
 use crate::consensus::{Consensus, ConsensusSetup, FirstStart};
@@ -72,6 +74,7 @@ const SWEEP: Duration = Duration::from_secs(6 * 3600);
 pub struct Node {
     handles: NodeHandles,
     worlds: Worlds,
+    calls: Supervised,
     gateway: GatewayServer,
     /// What follows the members: connections, certificates.
     following: Vec<AbortHandle>,
@@ -117,6 +120,7 @@ impl Node {
             options: config.options.net.clone(),
         })?;
         let (handles, worlds) = components(&config, net, incarnation, http, key).await?;
+        let calls = handles.call_service().start(&handles.net, &handles.consensus).await?;
         let gateway = gateway::serve(GatewaySetup {
             address: http,
             handles: handles.clone(),
@@ -143,7 +147,7 @@ impl Node {
             tokio::spawn(sweep_trees(&handles)).abort_handle(),
         ];
         tracing::info!(node = %me, %incarnation, %quic, %http, "the node runs");
-        Ok(Self { handles, worlds, gateway, following })
+        Ok(Self { handles, worlds, calls, gateway, following })
     }
 
     /// Its handles.
@@ -184,10 +188,10 @@ impl Node {
         let close = Duration::from_secs(1);
         self.following.iter().for_each(AbortHandle::abort);
         self.gateway.begin_to_stop();
-        self.handles.calls.drain(grace).await;
+        self.handles.call_service().drain(grace).await;
         self.gateway.stop(close).await;
         self.handles.monitor.stop(close).await;
-        self.handles.calls.stop();
+        self.calls.stop();
         self.handles.scheduler.stop();
         self.handles.consensus.stop(close).await;
         self.worlds.stop();
@@ -204,11 +208,11 @@ pub fn has_started(dir: &std::path::Path) -> bool {
 
 /// Removes what nobody needs of trees of files, now and then.
 fn sweep_trees(handles: &NodeHandles) -> impl Future<Output = ()> + use<> {
-    let calls = handles.calls.clone();
+    let records = handles.records.clone();
     let knows = move |job| -> BoxFuture<'static, bool> {
-        let calls = calls.clone();
+        let records = records.clone();
         Box::pin(async move {
-            !matches!(calls.record(job).await, Err(error) if error.code == Errno::NoEnt)
+            !matches!(records.record(job).await, Err(error) if error.code == Errno::NoEnt)
         })
     };
     let mut sweep = TreeSweep::new(handles.files.clone(), Box::new(knows));
@@ -323,28 +327,31 @@ async fn components(
     let worlds = Worlds::start(me, &net, functions.workers());
     let exporter = OtlpExporter::start(&options.monitor, &config.cluster.name, me)?;
     let spans = SpanLog::new(options.monitor.span_bytes, exporter);
-    let calls = Calls::start(CallsSetup {
+    let control = tokio::runtime::Handle::current();
+    let ports = CallPorts {
         me,
         incarnation,
         options: options.calls.clone(),
-        net: net.clone(),
-        consensus: consensus.clone(),
-        functions: functions.clone(),
         scheduler: scheduler.clone(),
-        state: state.space(),
-        files: files.clone(),
-        ranks: Arc::new(worlds.clone()),
-        ledger: Arc::new(StateLedger::new(state.clone())),
-        spans: spans.clone(),
-    })
-    .await?;
+        net: Arc::new(net.clone()),
+        registry: Arc::new(consensus.clone()),
+        instances: Arc::new(functions.clone()),
+        state: Some(state.space()),
+        files: Some(files.clone()),
+        spans: Some(spans.clone()),
+        spawner: Box::new(move |task| drop(control.spawn(task))),
+        random: Box::new(rand::random),
+    };
+    let ledger = Arc::new(StateLedger::new(state.clone()));
+    let CallService { calls, jobs, records, invoker } =
+        CallService::new(ports, Some(Arc::new(worlds.clone())), ledger);
     let monitor = Monitor::start(MonitorSetup {
         me,
         dir: dir.clone(),
         net: net.clone(),
         scheduler: scheduler.clone(),
         ended: spans,
-        living: Arc::new(calls.clone()),
+        living: calls.clone(),
     })?;
     let cluster = Arc::from(config.cluster.name.as_str());
     let handles = NodeHandles {
@@ -359,7 +366,11 @@ async fn components(
         state,
         files,
         monitor,
+        catch_up: Arc::default(),
         calls,
+        jobs,
+        records,
+        invoker,
     };
     Ok((handles, worlds))
 }

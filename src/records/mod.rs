@@ -1,61 +1,158 @@
-//! What becomes of accepted calls: rows that the owners of the state's shards keep, replicated and
-//! durable.
+//! Root calls and what became of them, over the handles of [`crate::calls`] and [`crate::jobs`].
 //!
-//! A call is accepted once its row is on the disks of a majority. The row names the call's *home*, the
-//! node that runs it, in a *term*. Only the home of the current term can end the call. When the home's
-//! session is over, the owner of the row lets another node take the call.
+//! A plain call is remembered in the memory of a few nodes. An *accepted* call has a row on the
+//! disks of a majority. The row names the call's *home*, the node that answers for it, in a *term*.
+//! Only the home of the current term can end the call. When the home's session is over, the owner
+//! of the row takes the call.
 //!
-//! [`decide`] says what each request means; who keeps the rows is behind [`CallLedger`].
+//! | file | its job |
+//! |---|---|
+//! | `request`, `invoker` | [`Invoker`] makes root calls for clients |
+//! | `root`, `accepted`, `retries` | a root call on its home; an accepted one from its row to its end |
+//! | `adoption`, [`schedules`] | calls that nobody answers for, or that are due |
+//! | `lookup`, `listing`, [`follow`] | [`Records`] answers questions about any call, on any node |
+//! | `stored`, `table`, `copies` | records, and those in memory |
+//! | `ledger`, `row_bytes`, `rules` | rows: their client, their bytes, and what each request means |
 
+mod accepted;
+mod adoption;
+mod copies;
+pub mod follow;
+mod invoker;
+mod ledger;
+mod listing;
+mod lookup;
+mod request;
+mod retries;
+mod root;
+mod row_bytes;
 mod rules;
+pub mod schedules;
+mod stored;
+mod table;
 
-use std::time::Instant;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use dashmap::DashMap;
 
+pub use adoption::Adopter;
+pub use copies::RecordCopies;
+pub use invoker::Invoker;
+pub use ledger::{CallLedger, LedgerError};
+pub use request::{FinishedCall, InvokeRequest};
 pub use rules::{RowDecision, decide};
+pub use stored::StoredRecord;
 
+use crate::calls::Calls;
+use crate::calls::tree::CancelScope;
 use crate::errno::{CallError, Errno};
-use crate::wire::records::{CallRow, ListRows, RowAnswer, RowRequest};
+use crate::id::{CallId, Name};
+use crate::instance::EndReason;
+use crate::jobs::Jobs;
+use crate::wire::calls::{CallPhase, CallRecord, CallReply, CallRequest};
+use ledger::RowClient;
+use root::RootCall;
 
-/// Why the ledger did not answer.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum LedgerError {
-    /// No majority, or no time. A change may have been made, or may still be.
-    #[error("{0}")]
-    Unavailable(String),
-    /// The user's quota, or the disks, have no room.
-    #[error("{0}")]
-    Full(String),
+/// What a node knows of calls, and how it finds out the rest.
+pub struct Records {
+    /// Records of plain calls.
+    pub copies: RecordCopies,
+    calls: Arc<Calls>,
+    jobs: Arc<Jobs>,
+    rows: RowClient,
+    /// The calls that this node answers for.
+    roots: DashMap<CallId, Arc<RootCall>>,
 }
 
-impl From<LedgerError> for CallError {
-    fn from(error: LedgerError) -> Self {
-        match error {
-            LedgerError::Unavailable(why) => {
-                let detail = format!("the record of the call cannot be reached: {why}; try again");
-                Self::new(Errno::Unavailable, detail)
-            }
-            LedgerError::Full(why) => Self::new(Errno::Quota, why),
-        }
+impl Records {
+    /// The records of these calls and jobs.
+    pub fn new(calls: Arc<Calls>, jobs: Arc<Jobs>, ledger: Arc<dyn CallLedger>) -> Arc<Self> {
+        let copies = RecordCopies::new(calls.node.clone());
+        Arc::new(Self { copies, calls, jobs, rows: RowClient(ledger), roots: DashMap::new() })
     }
-}
 
-/// The rows of all accepted calls.
-pub trait CallLedger: Send + Sync {
-    /// Asks the owner of a row, with the bytes beside the request; repeats that until the deadline.
-    fn ask(
+    /// Cancels a call and all below it. Returns its record if it had ended before; what it left
+    /// running is cancelled all the same.
+    pub async fn cancel(&self, call: CallId) -> Result<Option<CallRecord>, CallError> {
+        if self.cancel_here(call) {
+            return Ok(None);
+        }
+        let record = match self.record(call).await {
+            Ok(record) if record.phase == CallPhase::Done => record,
+            _ => {
+                let answers = self.calls.node.ask_all(&CallRequest::Cancel(call)).await;
+                if answers.iter().any(|(_, reply, _)| *reply == CallReply::Done) {
+                    return Ok(None);
+                }
+                self.record(call).await?
+            }
+        };
+        match record.parent {
+            None => self.calls.cancel_tree(call),
+            Some(_) => self.calls.cancel_branch(call),
+        }
+        if record.phase == CallPhase::Done {
+            return Ok(Some(record));
+        }
+        if let Some((row, _)) = self.rows.get(call).await?
+            && (row.is_over()
+                || (!self.has_home(&row)
+                    && self.rows.fail(&row, EndReason::Cancelled.error()).await?))
+        {
+            return Ok(None);
+        }
+        let home = record.home;
+        let detail = format!("{home}, which answers for the call, does not answer; try again");
+        Err(CallError::new(Errno::Unavailable, detail))
+    }
+
+    /// Cancels a call that this node answers for, made or runs. Returns whether it is one.
+    pub fn cancel_here(&self, call: CallId) -> bool {
+        let is_home = self.root(call).inspect(|root| root.cancel()).is_some();
+        let depth = self.calls.read(|tree| {
+            let spec = tree.live(call).map(|live| &live.spec).or_else(|| Some(tree.made(call)?.0));
+            spec.map(|spec| spec.tree.depth)
+        });
+        match (depth, is_home) {
+            (None, false) => return false,
+            (None | Some(0), _) => self.calls.cancel_tree(call),
+            (Some(_), _) => self.calls.cancel_branch(call),
+        }
+        true
+    }
+
+    /// Passes bytes to the stdin of a job, wherever it was launched; see [`Jobs::type_into`].
+    pub async fn type_into(
         &self,
-        request: RowRequest,
-        body: Bytes,
-        deadline: Instant,
-    ) -> BoxFuture<'_, Result<(RowAnswer, Bytes), LedgerError>>;
+        job: CallId,
+        at: u64,
+        bytes: Bytes,
+        last: bool,
+    ) -> Result<u64, CallError> {
+        let launcher = self.record(job).await?.home;
+        self.jobs.type_into((job, launcher), at, bytes, last).await
+    }
 
-    /// Rows that this node owns and nobody answers for, at most so many: their home's session is over, or
-    /// they are due.
-    fn deserted(&self, most: usize) -> BoxFuture<'_, Vec<CallRow>>;
+    /// Ends the calls of a removed user, and forgets its records and schedules.
+    pub fn end_user(&self, user: &Name) {
+        self.calls.cancel_here(CancelScope::User(user.clone()));
+        self.calls.recent.lock().forget_user(user);
+        self.copies.forget_user(user);
+        // There may be a new user of the same name by now.
+        let since_ms = self.calls.node.registry.user_since(user);
+        self.rows.0.forget_user(user, if since_ms == 0 { u64::MAX } else { since_ms * 1000 });
+    }
 
-    /// Lists rows of all owners that answer, the newest first.
-    fn list(&self, list: ListRows, deadline: Instant) -> BoxFuture<'_, Vec<CallRow>>;
+    /// Calls that wait or run on this node, or that it answers for wherever they run.
+    pub fn living_here(&self) -> usize {
+        let roots: Vec<CallId> = self.roots.iter().map(|root| *root.key()).collect();
+        self.calls.read(|tree| {
+            tree.hosted().len() + roots.iter().filter(|root| tree.live(**root).is_none()).count()
+        })
+    }
+
+    fn root(&self, call: CallId) -> Option<Arc<RootCall>> {
+        self.roots.get(&call).map(|root| root.clone())
+    }
 }

@@ -36,7 +36,10 @@ pub fn decide(row: Option<&CallRow>, op: &RowOp, bytes: u64) -> RowDecision {
         },
         RowOp::End { term, from, ended_ms, code, node } => {
             if row.is_over() || row.term != term {
-                return told(row, row.is_over() && row.term == term);
+                // The owner ends a call whose home it takes for lost in that home's term.
+                let is_repeat =
+                    (row.term, row.ended_ms, row.code, row.node) == (term, ended_ms, code, node);
+                return told(row, row.is_over() && is_repeat);
             }
             let failed = code != 0;
             let phase = if failed { RowPhase::Failed } else { RowPhase::Ended };

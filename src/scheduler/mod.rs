@@ -19,6 +19,7 @@ mod reports;
 mod tests;
 pub mod views;
 
+use std::cell::Cell;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -34,7 +35,9 @@ use crate::wire::calls::RoomReport;
 use crate::wire::function::PlacementPolicy;
 
 use gossip::LoadGossip;
-pub use permits::{FunctionBook, InstancePermit, SlotPermit, UserSlots};
+pub use permits::{
+    FunctionBook, FunctionPermit, InstancePermit, RemotePermit, RunPermit, SlotPermit, UserSlots,
+};
 pub use policy::NodeCandidate;
 use pool::PermitPool;
 use queue::{QueuePosition, StartQueue};
@@ -118,8 +121,8 @@ pub fn module_tag(hash: &BlobHash) -> u64 {
 pub enum StartPlace {
     /// Start it here, with this slot.
     Here(SlotPermit),
-    /// Send it to this node.
-    There(NodeId),
+    /// Send it to another node.
+    There(RemotePermit),
 }
 
 /// A start that waits.
@@ -244,6 +247,19 @@ impl Scheduler {
         })
     }
 
+    /// Where a call starts now, on none of the nodes in `full`; `None` when it is to be queued.
+    pub fn place(
+        &self,
+        needs: &CallNeeds,
+        holding: &Arc<UserSlots>,
+        full: &[NodeId],
+    ) -> Option<StartPlace> {
+        match self.choose(needs, full)? {
+            node if node == self.inner.me => self.try_slot(holding).map(StartPlace::Here),
+            node => Some(StartPlace::There(self.remote(node))),
+        }
+    }
+
     /// Chooses the node for a call by its policy, without those in `tried`. `None` when the call
     /// must wait.
     pub fn choose(&self, needs: &CallNeeds, tried: &[NodeId]) -> Option<NodeId> {
@@ -340,29 +356,10 @@ impl Scheduler {
         taken.map(|(_, waiting)| waiting)
     }
 
-    /// Starts what can start here. Call it when an instance has ended.
-    pub fn pump(&self) {
-        SchedulerInner::pump(&self.inner);
-    }
-
-    /// A start was sent to a node.
-    pub fn sent(&self, node: NodeId) {
+    /// The permit for a start that is sent to a node.
+    pub fn remote(&self, node: NodeId) -> RemotePermit {
         self.inner.views.lock().sent(node);
-    }
-
-    /// A start was answered by a node, and this is its room now.
-    pub fn answered(&self, node: NodeId, room: RoomReport) {
-        {
-            let mut views = self.inner.views.lock();
-            views.answered(node);
-            views.reply(node, room, clock::now());
-        }
-        self.hand_out();
-    }
-
-    /// The answer to a start that was sent to a node will not come.
-    pub fn unanswered(&self, node: NodeId) {
-        self.inner.views.lock().answered(node);
+        RemotePermit(self.inner.clone(), node)
     }
 
     /// A start could not be sent to a node. The node counts as full until its next report;
@@ -377,9 +374,8 @@ impl Scheduler {
     }
 
     /// A node reported its room.
-    pub fn told(&self, node: NodeId, room: RoomReport) {
+    pub fn note_room(&self, node: NodeId, room: RoomReport) {
         self.inner.views.lock().reply(node, room, clock::now());
-        self.hand_out();
     }
 
     /// What this node can take now.
@@ -425,6 +421,20 @@ impl Scheduler {
     }
 }
 
+thread_local! {
+    /// Whether this thread is starting waiting calls. One that ends at once returns its slot, and
+    /// a long queue of those would else be worked off by recursion.
+    static PUMPING: Cell<bool> = const { Cell::new(false) };
+}
+
+struct PumpGuard;
+
+impl Drop for PumpGuard {
+    fn drop(&mut self) {
+        PUMPING.set(false);
+    }
+}
+
 impl SchedulerInner {
     /// The first of the other nodes to compare. Of many nodes only some are compared, from a random
     /// one on, so that nodes with the same reports do not all choose the same one.
@@ -437,6 +447,10 @@ impl SchedulerInner {
 
     /// Starts waiting calls while there are slots. Called by whoever frees something.
     fn pump(self: &Arc<Self>) {
+        if self.waiting.load(Ordering::SeqCst) == 0 || PUMPING.replace(true) {
+            return;
+        }
+        let _pumping = PumpGuard;
         while self.waiting.load(Ordering::SeqCst) > 0 && self.slots.free() > 0 {
             let mut taken = None;
             let popped = {

@@ -1,4 +1,5 @@
-//! The permits that calls hold on a node: slots, places, and instances of a function.
+//! The permits that calls hold on a node: each reports to the scheduler by itself when it is
+//! dropped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use super::{Scheduler, SchedulerInner};
+use super::SchedulerInner;
 use crate::id::NodeId;
 
 /// How long a node counts as full for a function after it said so.
@@ -24,15 +25,11 @@ pub struct FunctionBook {
 
 impl FunctionBook {
     /// Counts one more instance, unless the function has reached `limit`.
-    pub fn try_enter(&self, limit: u32) -> bool {
+    pub fn try_enter(self: &Arc<Self>, limit: u32) -> Option<FunctionPermit> {
         let limit = limit as usize;
         let update = |n| (n < limit).then_some(n + 1);
-        self.live.try_update(Ordering::SeqCst, Ordering::SeqCst, update).is_ok()
-    }
-
-    /// An instance ended.
-    pub fn leave(&self) {
-        self.live.fetch_sub(1, Ordering::SeqCst);
+        self.live.try_update(Ordering::SeqCst, Ordering::SeqCst, update).ok()?;
+        Some(FunctionPermit(self.clone()))
     }
 
     /// How many instances live here.
@@ -60,25 +57,53 @@ impl FunctionBook {
     }
 }
 
-impl Scheduler {
-    /// A call here begins.
-    pub fn begins(&self) {
-        self.inner.live.fetch_add(1, Ordering::SeqCst);
-    }
+/// One of the instances that a function may have on this node.
+pub struct FunctionPermit(Arc<FunctionBook>);
 
-    /// One that had begun ended.
-    pub fn ended(&self) {
+impl Drop for FunctionPermit {
+    fn drop(&mut self) {
+        self.0.live.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+/// Counts a call that has begun in the node's load. Dropping it starts what waited for its end.
+pub struct RunPermit {
+    inner: Arc<SchedulerInner>,
+    running: bool,
+}
+
+impl RunPermit {
+    /// Says whether the call runs or waits.
+    pub fn set_running(&mut self, running: bool) {
+        match (std::mem::replace(&mut self.running, running), running) {
+            (false, true) => _ = self.inner.running.fetch_add(1, Ordering::SeqCst),
+            (true, false) => _ = self.inner.running.fetch_sub(1, Ordering::SeqCst),
+            _ => {}
+        }
+    }
+}
+
+impl Drop for RunPermit {
+    fn drop(&mut self) {
+        self.set_running(false);
         self.inner.live.fetch_sub(1, Ordering::SeqCst);
+        SchedulerInner::pump(&self.inner);
     }
+}
 
-    /// A call here begins to run, or runs again after a wait.
-    pub fn runs(&self) {
-        self.inner.running.fetch_add(1, Ordering::SeqCst);
+/// A start on its way to another node. Until it is dropped, it counts against that node's room.
+pub struct RemotePermit(pub(super) Arc<SchedulerInner>, pub(super) NodeId);
+
+impl RemotePermit {
+    /// The other node.
+    pub fn node(&self) -> NodeId {
+        self.1
     }
+}
 
-    /// A call here waits or ended.
-    pub fn rests(&self) {
-        self.inner.running.fetch_sub(1, Ordering::SeqCst);
+impl Drop for RemotePermit {
+    fn drop(&mut self) {
+        self.0.views.lock().answered(self.1);
     }
 }
 
@@ -93,6 +118,15 @@ pub struct SlotPermit {
     /// Whether returning the slot starts what waits. It does not when nothing could start with it a
     /// moment ago.
     pub(super) pumps: bool,
+}
+
+impl SlotPermit {
+    /// The call that holds this slot begins to run.
+    pub fn run(&self) -> RunPermit {
+        self.inner.live.fetch_add(1, Ordering::SeqCst);
+        self.inner.running.fetch_add(1, Ordering::SeqCst);
+        RunPermit { inner: self.inner.clone(), running: true }
+    }
 }
 
 impl Drop for SlotPermit {

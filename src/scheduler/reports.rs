@@ -94,7 +94,7 @@ impl Scheduler {
     }
 
     /// Sends waiting starts to other nodes that have room.
-    pub(super) fn hand_out(&self) {
+    pub fn hand_out(&self) {
         let inner = &self.inner;
         while inner.waiting.load(Ordering::SeqCst) > 0 {
             let target = Cell::new(None);
@@ -119,7 +119,9 @@ impl Scheduler {
             };
             let target = target.get();
             match (popped, target) {
-                (Some((_, waiting)), Some(node)) => (waiting.go)(StartPlace::There(node)),
+                (Some((_, waiting)), Some(node)) => {
+                    (waiting.go)(StartPlace::There(self.remote(node)))
+                }
                 _ => return,
             }
         }

@@ -71,6 +71,8 @@ pub enum ShardInput {
     Deserted(usize, oneshot::Sender<Vec<CallRow>>),
     /// Rows of the shards that this node owns.
     ListRows(Box<ListRows>, oneshot::Sender<Vec<CallRow>>),
+    /// Forget the rows of a user's requests before a time.
+    ForgetRows(String, u64),
     /// Messages of copies on another node, and the number of bytes beside them.
     Messages(NodeId, Vec<(ReplicaMessage, Bytes)>, usize),
     /// The table of shards changed.
@@ -403,6 +405,7 @@ impl ShardDriver {
             ShardInput::List(list, reply) => self.list(list, reply),
             ShardInput::Deserted(most, reply) => self.deserted(most, reply),
             ShardInput::ListRows(list, reply) => self.list_rows(*list, reply),
+            ShardInput::ForgetRows(user, before_us) => self.forget_rows(&user, before_us, now),
             ShardInput::Usage(users, reply) => {
                 let _ = reply.send(users.iter().map(|user| self.used(user).0).collect());
             }

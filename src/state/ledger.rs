@@ -10,7 +10,7 @@ use tokio::time::timeout_at;
 
 use super::global::{Destination, StateError};
 use super::setup::State;
-use crate::id::NodeId;
+use crate::id::{Name, NodeId};
 use crate::net::ServiceId;
 use crate::records::{CallLedger, LedgerError};
 use crate::wire::decode;
@@ -51,6 +51,10 @@ impl CallLedger for StateLedger {
                 Err(error) => Err(LedgerError::Unavailable(error.to_string())),
             }
         })
+    }
+
+    fn forget_user(&self, user: &Name, before_us: u64) {
+        self.state.own_shards().forget_rows(user.as_str(), before_us);
     }
 
     fn deserted(&self, most: usize) -> BoxFuture<'_, Vec<CallRow>> {

@@ -14,6 +14,7 @@
 
 mod actor;
 mod applying;
+pub mod catch_up;
 mod client;
 mod copy;
 mod driver;

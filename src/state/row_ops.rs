@@ -6,9 +6,9 @@ use tokio::sync::oneshot;
 
 use super::driver::ShardDriver;
 use super::pending_ops::{OnceLogged, OwnerOp};
-use super::values::RowPlace;
+use super::values::{CallRows, RowPlace};
 use crate::clock::now_us;
-use crate::wire::records::{CallRow, ListRows, MAX_ROWS, RowAnswer};
+use crate::wire::records::{CallRow, ListRows, MAX_ROWS, RowAnswer, RowChange};
 use crate::wire::shards::ShardId;
 use crate::wire::state::{OpRefusal, OwnerAnswer};
 
@@ -41,10 +41,19 @@ impl ShardDriver {
 
     /// Forgets accepted calls that were kept long enough.
     pub(super) fn tidy_rows(&mut self, now: Instant) {
+        self.change_rows(|rows| rows.overdue(now_us() / 1000, (MOST_OF_USER, MOST)), now);
+    }
+
+    /// Forgets the calls and schedules of a removed user.
+    pub(super) fn forget_rows(&mut self, user: &str, before_us: u64, now: Instant) {
+        self.change_rows(|rows| rows.of_removed(user, before_us), now);
+    }
+
+    fn change_rows(&mut self, change: impl Fn(&CallRows) -> Option<RowChange>, now: Instant) {
         let served: Vec<ShardId> =
             self.copies.keys().copied().filter(|shard| self.serves(*shard).is_some()).collect();
         for shard in served {
-            match self.store.overdue_rows(shard, now_us() / 1000, (MOST_OF_USER, MOST)) {
+            match self.store.row_change(shard, &change) {
                 Ok(None) => {}
                 Ok(Some(body)) => drop(self.write(shard, body, OnceLogged::Own, now)),
                 Err(error) => self.copy_failed(shard, &error, now),
@@ -85,6 +94,11 @@ impl ShardDriver {
 }
 
 impl super::driver::OwnedShards {
+    /// Forgets the rows of a user's requests before a time, on the shards that this node serves.
+    pub fn forget_rows(&self, user: &str, before_us: u64) {
+        self.try_tell(|| super::driver::ShardInput::ForgetRows(user.to_owned(), before_us));
+    }
+
     /// Rows of calls that nobody answers for, on the shards that this node serves.
     pub async fn deserted(&self, most: usize) -> Vec<CallRow> {
         let (reply, answer) = oneshot::channel();

@@ -7,7 +7,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::errno::CallError;
 use crate::id::{Attempt, BlobHash, CallId, Incarnation, NodeId};
 use crate::wire::function::FunctionLimits;
-use crate::wire::jobs::{JobRecord, RankEnd, RankSummary, ReserveRanks};
+use crate::wire::jobs::{JobMessage, JobRecord, JobRequest, RankEnd, RankSummary};
 use crate::wire::load::NodeLoad;
 use crate::wire::mpi::RankSeat;
 use crate::wire::records::{CallRow, ListRows};
@@ -63,7 +63,8 @@ pub struct StartCall {
     pub wasm: BlobHash,
     /// The limits of that version.
     pub limits: FunctionLimits,
-    /// Bytes of input: those of the message's body, or of the bulk stream behind it.
+    /// Bytes of input: those of the message's body. More than [`INLINE_MAX`] are fetched by the
+    /// receiver.
     pub input_len: u64,
     /// Where it begins.
     pub entry: CallEntry,
@@ -220,12 +221,8 @@ pub enum CallMessage {
     Keep(Box<CallRecord>),
     /// It, or a call below it, stands in line for a global lock.
     Involved(CallId),
-    /// A rank of this job, which you launched, has written; the body is the text.
-    Printed(CallId, u32),
-    /// A rank of this job handles errors itself: the end of another rank is not the job's.
-    Tolerates(CallId, u32),
-    /// Keep no places for this job any more that have this ticket.
-    Release(CallId, u64),
+    /// About this job.
+    Job(CallId, JobMessage),
 }
 
 /// Where a root call is in its life.
@@ -292,37 +289,48 @@ pub enum CallRequest {
     Clear(CallId, u32),
     /// Cancel the call if you answer for it or run it.
     Cancel(CallId),
-    /// The calls that live on you, at most this many.
-    List(u32),
+    /// The calls that live on you, at most this many: those of a user, or all.
+    List(u32, Option<String>),
     /// The calls without a durable record that you remember or answer for.
     Recorded(ListRows),
-    /// The calls of this user that live on you, at most this many.
-    ListOf(u32, String),
+    /// I stop: fetch these bytes of this user, which are so many. Done once you keep them.
+    TakeOver(String, PayloadKey, u64),
     /// I stop, and this is my last load: send me no more calls. Done once you have heard of all
     /// that you sent me whether I took it.
     Leaving(NodeLoad),
-    /// Keep places for ranks.
-    Reserve(ReserveRanks),
-    /// What the ranks of this job have written, from this byte on.
-    Follow(CallId, u64),
-    /// The body came on the stdin of this job, from this byte on; whether it is the last of it.
-    Type(CallId, u64, bool),
-    /// What came on the stdin of this job, whose first rank runs here, from this byte on.
-    Typed(CallId, u64),
-    /// I am about to change the files of this job, which you launched. Done once you know.
-    Writes(CallId),
+    /// What this attempt, which runs on you, has printed from this byte on.
+    Follow(CallId, Attempt, u64),
+    /// About this job.
+    Job(CallId, JobRequest),
 }
 
-/// The first message on a bulk stream.
-#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+/// What a call leaves.
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum PayloadKind {
+    /// Its output.
+    Output,
+    /// What it printed.
+    Log,
+}
+
+/// Names bytes that a node keeps.
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct PayloadKey {
+    /// The call.
+    pub call: CallId,
+    /// The attempt that made them.
+    pub attempt: Attempt,
+    /// Which of its bytes.
+    pub kind: PayloadKind,
+}
+
+/// Asks for bytes on a bulk stream. The answer is their number in 8 bytes, then the bytes.
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CallBulk {
-    /// Run this; its input follows.
-    Start(Box<StartCall>),
-    /// Send the output of this try of a call, which you made: its length in 8 bytes, then the
-    /// bytes.
-    Output(CallId, Attempt),
-    /// Send its log, likewise.
-    Log(CallId, Attempt),
+    /// The input of this attempt, which you sent me.
+    Input(CallId, Attempt),
+    /// An output or log that you keep.
+    Kept(PayloadKey),
 }
 
 /// The answer to a [`CallRequest`].
@@ -338,13 +346,11 @@ pub enum CallReply {
     Calls(Vec<CallSummary>),
     /// To [`CallRequest::Recorded`].
     Rows(Vec<CallRow>),
-    /// It could not be done.
-    Error(CallError),
     /// Not done yet; ask again.
     NotYet,
-    /// There is no room for that; this is what there is.
-    NoRoom(RoomReport),
-    /// Text of a job is in the body, from the byte that was asked for; whether no more will come.
+    /// There is room for only so many ranks.
+    NoRoom(u32),
+    /// Text is in the body, from the byte that was asked for; whether no more will come.
     Text(bool),
     /// All bytes before this one were taken.
     Taken(u64),

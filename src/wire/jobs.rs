@@ -3,13 +3,35 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::id::{CallId, NodeId};
+use crate::id::NodeId;
+
+/// What one node says to another about a job.
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+pub enum JobMessage {
+    /// This rank has printed; the body is the text.
+    Printed(u32),
+    /// This rank handles errors itself: the end of another rank is not the job's.
+    Tolerates(u32),
+    /// Keep no places any more that have this ticket.
+    Release(u64),
+}
+
+/// What one node asks another about a job.
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub enum JobRequest {
+    /// Keep places for ranks.
+    Reserve(ReserveRanks),
+    /// The body came on its stdin, from this byte on; whether it is the last of it.
+    Type(u64, bool),
+    /// What came on its stdin, from this byte on; its first rank runs on me.
+    Typed(u64),
+    /// I am about to change its files. Done once you know.
+    Writes,
+}
 
 /// Keep places for ranks of a job, all of them or none.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct ReserveRanks {
-    /// The job.
-    pub world: CallId,
     /// The name of these places: the job's ranks show it, and another attempt has another one.
     pub ticket: u64,
     /// Its user.
@@ -100,7 +122,7 @@ pub struct JobTraffic {
 pub struct JobRecord {
     /// Its ranks.
     pub ranks: u32,
-    /// Which try is current.
+    /// The current try, numbered as an [`Attempt`](crate::id::Attempt).
     pub epoch: u32,
     /// What it waits for, or how it ended, for people; empty when there is nothing to say.
     pub note: String,

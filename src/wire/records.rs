@@ -85,16 +85,22 @@ impl CallRow {
 impl ListRows {
     /// Whether a row is to be listed, but for its place.
     pub fn fits(&self, row: &CallRow) -> bool {
-        (self.user.is_empty() || row.user == self.user)
-            && (self.name.is_empty() || row.name == self.name)
-            && (self.phases.is_empty() || self.phases.contains(&row.phase))
-            && self.schedules != row.schedule.is_empty()
-            && row.phase != RowPhase::Preparing
+        self.asks_for(&row.user, &row.name, row.phase) && self.schedules != row.schedule.is_empty()
     }
 
-    /// Puts rows into the order of lists, and keeps the first.
+    /// Whether calls of this user and function are listed in this phase.
+    pub fn asks_for(&self, user: &str, name: &str, phase: RowPhase) -> bool {
+        (self.user.is_empty() || user == self.user)
+            && (self.name.is_empty() || name == self.name)
+            && (self.phases.is_empty() || self.phases.contains(&phase))
+            && phase != RowPhase::Preparing
+    }
+
+    /// Puts rows into the order of lists, and keeps the first. Of two of one call, an ended one counts.
     pub fn cut(&self, rows: &mut Vec<CallRow>) {
-        rows.sort_unstable_by_key(|row| std::cmp::Reverse((row.requested_us, row.call)));
+        rows.sort_unstable_by_key(|row| {
+            std::cmp::Reverse((row.requested_us, row.call, row.is_over()))
+        });
         rows.dedup_by_key(|row| row.call);
         rows.truncate(self.most as usize);
     }

@@ -7,7 +7,7 @@ use crate::common::guests::guest;
 use crate::common::processes::{PATIENCE, Processes, wait_for};
 use faasm::api::calls::{CallsView, SETTINGS_HEADER, ScheduleView, SchedulesView, SubmittedView};
 
-static CLUSTER: LazyLock<Processes> = LazyLock::new(|| {
+pub static CLUSTER: LazyLock<Processes> = LazyLock::new(|| {
     let cluster = Processes::up(3);
     for name in ["echo", "exit_code", "sleep", "big_output"] {
         cluster.must_upload(1, name, "");
@@ -143,4 +143,26 @@ fn records_are_kept_as_long_as_the_function_says() {
         (answer.status == 404).then_some(())
     };
     wait_for("the record to go", PATIENCE, gone);
+}
+
+#[test]
+fn the_records_and_schedules_of_a_removed_user_go_with_it() {
+    let cluster = Processes::up(1);
+    let dora = cluster.add_user("dora", &[]);
+    dora.must_upload("echo");
+    dora.submit(1, "echo", "");
+    dora.submit(1, "echo", "in=1h");
+    assert_eq!(
+        dora.ask(1, "PUT /v1/schedules/dora/daily?function=echo&cron=@daily", b"").status,
+        200
+    );
+    let admin = cluster.admin();
+    let kept = || {
+        let calls: CallsView = admin.ask(1, "GET /v1/calls?user=dora&phase=all", b"").json();
+        let all: SchedulesView = admin.ask(1, "GET /v1/schedules", b"").json();
+        (calls.calls.len(), all.schedules.len())
+    };
+    assert_eq!(kept(), (2, 1));
+    assert_eq!(admin.ask(1, "DELETE /v1/users/dora", b"").status, 200);
+    wait_for("all rows to go", PATIENCE, || (kept() == (0, 0)).then_some(()));
 }

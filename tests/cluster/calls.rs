@@ -42,7 +42,7 @@ async fn every_call_of_faasm_h_keeps_its_promise() {
     let cluster = Cluster::builder().start().await;
     upload(&cluster, &["children", "echo", "sleep", "exit_code", "trap"]).await;
     let done = cluster.invoke(0, "children", b"", &[]).await.expect("accepted");
-    let log = cluster.node(0).handles().calls.log(done.call).await.expect("a log");
+    let log = cluster.node(0).handles().records.log(done.call).await.expect("a log");
     assert_eq!(done.result, Ok(0), "log: {}", String::from_utf8_lossy(&log));
     assert_nothing_left(&cluster, 1).await;
 }
@@ -83,7 +83,7 @@ async fn spread_uses_every_node_and_the_record_tells_who_did_what() {
     let done = cluster.invoke(0, "tree", b"", &["60", "1"]).await.expect("accepted");
     assert_eq!(done.result, Ok(0));
     for at in 0..3 {
-        let record = cluster.node(at).handles().calls.record(done.call).await.expect("a record");
+        let record = cluster.node(at).handles().records.record(done.call).await.expect("a record");
         assert_eq!(record.phase, CallPhase::Done);
         assert_eq!(record.work.iter().map(|w| w.calls).sum::<u64>(), 61, "{:?}", record.work);
         let nodes: std::collections::BTreeSet<_> = record.work.iter().map(|w| w.node).collect();
@@ -113,10 +113,10 @@ async fn calls_pinned_to_another_node_run_there_with_large_inputs_and_outputs() 
         let input: Vec<u8> = (0..size).map(|i| (i % 251) as u8).collect();
         let mut asked = request("echo", &input, &[]);
         asked.pin = vec![Cluster::id(2)];
-        let done = cluster.node(0).handles().calls.invoke(asked).await.expect("accepted");
+        let done = cluster.node(0).handles().invoker.invoke(asked).await.expect("accepted");
         assert_eq!(done.node, Cluster::id(2));
         assert!(done.output == input, "{size} bytes came back as {}", done.output.len());
-        let again = cluster.node(1).handles().calls.output(done.call).await.expect("its output");
+        let again = cluster.node(1).handles().records.output(done.call).await.expect("its output");
         assert!(again == input, "{size} bytes, asked for later through another node");
     }
 }
@@ -125,18 +125,18 @@ async fn calls_pinned_to_another_node_run_there_with_large_inputs_and_outputs() 
 async fn an_asynchronous_call_is_found_through_every_node() {
     let cluster = Cluster::builder().nodes(3).start().await;
     upload(&cluster, &["args"]).await;
-    let calls = cluster.node(0).handles().calls.clone();
-    let call = calls.submit(request("args", b"", &["x", "y z"])).await.expect("accepted");
+    let node = cluster.node(0).handles().call_service();
+    let call = node.invoker.submit(request("args", b"", &["x", "y z"])).await.expect("accepted");
     for at in 0..3 {
-        let calls = &cluster.node(at).handles().calls;
-        let record = calls.wait(call, PATIENCE).await.expect("a record");
+        let node = cluster.node(at).handles().call_service();
+        let record = node.records.wait(call, PATIENCE).await.expect("a record");
         assert_eq!(record.result, Some(Ok(0)));
-        let output = calls.output(call).await.expect("an output");
+        let output = node.records.output(call).await.expect("an output");
         assert_eq!(&output[..], b"args\nx\ny z\n");
-        let log = calls.log(call).await.expect("a log");
+        let log = node.records.log(call).await.expect("a log");
         assert_eq!(&log[..], b"3 arguments\nlast: y z\n");
     }
-    let unknown = calls.record(CallId(7)).await.expect_err("nobody knows it");
+    let unknown = node.records.record(CallId(7)).await.expect_err("nobody knows it");
     assert_eq!(unknown.code, Errno::NoEnt);
 }
 
@@ -148,7 +148,7 @@ async fn a_repeated_request_gets_the_first_ones_result() {
     for at in 0..3 {
         let mut asked = request("echo", format!("from {at}").as_bytes(), &[]);
         asked.idempotency = Some("order-17".to_owned());
-        let done = cluster.node(at).handles().calls.invoke(asked).await.expect("accepted");
+        let done = cluster.node(at).handles().invoker.invoke(asked).await.expect("accepted");
         assert_eq!(&done.output[..], b"from 0", "the first request's output");
         ids.push(done.call);
     }
@@ -161,18 +161,21 @@ async fn cancelling_the_root_ends_the_tree_on_all_nodes() {
     let spread = UploadOptions { policy: PlacementPolicy::Spread, ..UploadOptions::default() };
     upload_as(&cluster, "fan", "fan", UploadOptions::default()).await;
     upload_as(&cluster, "sleep", "sleep", spread).await;
-    let calls = cluster.node(0).handles().calls.clone();
-    let call =
-        calls.submit(request("fan", b"", &["sleep", "30", "60000"])).await.expect("accepted");
+    let node = cluster.node(0).handles().call_service();
+    let call = node
+        .invoker
+        .submit(request("fan", b"", &["sleep", "30", "60000"]))
+        .await
+        .expect("accepted");
     // The root takes some time to make them all.
     wait_until("the root and its sleepers run, on all nodes", || {
         let live = |at| cluster.node(at).handles().functions.live();
         (0..3).all(|at| live(at) > 0) && (0..3).map(live).sum::<usize>() == 31
     })
     .await;
-    assert_eq!(cluster.node(2).handles().calls.list(100).await.len(), 31);
-    cluster.node(1).handles().calls.cancel(call).await.expect("cancelled through another node");
-    let record = calls.wait(call, PATIENCE).await.expect("a record");
+    assert_eq!(cluster.node(2).handles().records.living(None, 100).await.len(), 31);
+    cluster.node(1).handles().records.cancel(call).await.expect("cancelled through another node");
+    let record = node.records.wait(call, PATIENCE).await.expect("a record");
     assert_eq!(record.result.unwrap().unwrap_err().code, Errno::Cancelled);
     assert_nothing_left(&cluster, 3).await;
 }
@@ -181,8 +184,8 @@ async fn cancelling_the_root_ends_the_tree_on_all_nodes() {
 async fn a_client_that_goes_away_cancels_its_tree() {
     let cluster = Cluster::builder().nodes(1).start().await;
     upload(&cluster, &["sleep"]).await;
-    let calls = cluster.node(0).handles().calls.clone();
-    let asked = calls.invoke(request("sleep", b"", &["60000"]));
+    let node = cluster.node(0).handles().call_service();
+    let asked = node.invoker.invoke(request("sleep", b"", &["60000"]));
     tokio::time::timeout(Duration::from_millis(300), asked).await.expect_err("it sleeps");
     assert_nothing_left(&cluster, 1).await;
 }
@@ -195,7 +198,7 @@ async fn a_deadline_ends_a_call_that_sleeps_and_one_that_loops() {
         let mut asked = request(name, b"", args);
         asked.timeout = Some(Duration::from_millis(200));
         let begun = Instant::now();
-        let done = cluster.node(0).handles().calls.invoke(asked).await.expect("accepted");
+        let done = cluster.node(0).handles().invoker.invoke(asked).await.expect("accepted");
         assert_eq!(done.result.unwrap_err().code, Errno::TimedOut, "{name}");
         assert!(begun.elapsed() < Duration::from_secs(5), "{name} took {:?}", begun.elapsed());
     }
@@ -210,15 +213,15 @@ async fn a_lost_node_ends_its_calls_or_they_run_again() {
     let once = UploadOptions { pin: vec![Cluster::id(2)], ..UploadOptions::default() };
     upload_as(&cluster, "sleep", "once", once).await;
     upload_as(&cluster, "sleep", "retried", retried).await;
-    let calls = cluster.node(0).handles().calls.clone();
-    let first = calls.submit(request("once", b"", &["4000"])).await.expect("accepted");
-    let second = calls.submit(request("retried", b"", &["4000"])).await.expect("accepted");
+    let node = cluster.node(0).handles().call_service();
+    let first = node.invoker.submit(request("once", b"", &["4000"])).await.expect("accepted");
+    let second = node.invoker.submit(request("retried", b"", &["4000"])).await.expect("accepted");
     let third = cluster.node(2).handles().functions.clone();
     wait_until("a call runs on the third node", || third.live() > 0).await;
     cluster.stop(2).await;
-    let lost = calls.wait(first, PATIENCE).await.expect("a record");
+    let lost = node.records.wait(first, PATIENCE).await.expect("a record");
     assert_eq!(lost.result.unwrap().unwrap_err().code, Errno::HostLost);
-    let again = calls.wait(second, PATIENCE).await.expect("a record");
+    let again = node.records.wait(second, PATIENCE).await.expect("a record");
     assert_eq!(again.result, Some(Ok(0)));
 }
 
@@ -232,15 +235,15 @@ async fn an_accepted_call_that_waits_on_a_node_that_stops_runs_on_another() {
     for (at, time) in [(0, "3000"), (1, "3000"), (2, "60000")] {
         let mut asked = request("sleep", b"", &[time]);
         asked.pin = vec![Cluster::id(at)];
-        cluster.node(at).handles().calls.submit(asked).await.expect("accepted");
+        cluster.node(at).handles().invoker.submit(asked).await.expect("accepted");
         let functions = cluster.node(at).handles().functions.clone();
         wait_until("the only instance of the node sleeps", || functions.live() == 1).await;
     }
-    let calls = cluster.node(2).handles().calls.clone();
-    let call = calls.submit(request("sleep", b"", &["1"])).await.expect("accepted");
+    let node = cluster.node(2).handles().call_service();
+    let call = node.invoker.submit(request("sleep", b"", &["1"])).await.expect("accepted");
     wait_until("it waits there", || cluster.node(2).handles().scheduler.load().queued == 1).await;
     cluster.stop(2).await;
-    let record = cluster.node(0).handles().calls.wait(call, PATIENCE).await.expect("a record");
+    let record = cluster.node(0).handles().records.wait(call, PATIENCE).await.expect("a record");
     assert_eq!(record.result, Some(Ok(0)));
 }
 

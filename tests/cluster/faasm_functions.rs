@@ -3,8 +3,8 @@
 
 use crate::common::cluster::Cluster;
 use crate::common::guests::guest;
-use faasm::calls::FinishedCall;
 use faasm::errno::Errno;
+use faasm::records::FinishedCall;
 use faasm::wire::function::FunctionLimits;
 
 async fn with(names: &[&str]) -> Cluster {
@@ -17,7 +17,7 @@ async fn with(names: &[&str]) -> Cluster {
 }
 
 async fn log(cluster: &Cluster, done: &FinishedCall) -> String {
-    let log = cluster.node(0).handles().calls.log(done.call).await.expect("a log");
+    let log = cluster.node(0).handles().records.log(done.call).await.expect("a log");
     String::from_utf8_lossy(&log).into_owned()
 }
 

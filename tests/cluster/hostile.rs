@@ -71,7 +71,7 @@ async fn chaining_without_end_stops_at_the_limits() {
     .await;
     for way in ["deep", "wide"] {
         let done = cluster.invoke(0, "chain_endless", b"", &[way]).await.expect("accepted");
-        let log = cluster.node(0).handles().calls.log(done.call).await.unwrap_or_default();
+        let log = cluster.node(0).handles().records.log(done.call).await.unwrap_or_default();
         assert_eq!(done.result, Ok(0), "{way}: {}", String::from_utf8_lossy(&log));
     }
 }
@@ -81,10 +81,10 @@ async fn looping_calls_of_one_user_leave_others_their_latency() {
     let cluster = Cluster::builder().start().await;
     upload(&cluster, "loop", FunctionLimits { run_ms: 60_000, ..FunctionLimits::default() }).await;
     upload(&cluster, "echo", FunctionLimits::default()).await;
-    let calls = cluster.node(0).handles().calls.clone();
+    let node = cluster.node(0).handles().call_service();
     let mut loops = Vec::new();
     for _ in 0..100 {
-        loops.push(calls.submit(request("loop", b"", &[])).await.expect("accepted"));
+        loops.push(node.invoker.submit(request("loop", b"", &[])).await.expect("accepted"));
     }
     let functions = cluster.node(0).handles().functions.clone();
     wait_until("all hundred loop", || functions.live() >= 100).await;
@@ -98,7 +98,7 @@ async fn looping_calls_of_one_user_leave_others_their_latency() {
     // The goal is 25 ms, measured by the benchmark; here it is told from starvation.
     assert!(took[197] < Duration::from_millis(250), "p99 was {:?}", took[197]);
     for call in loops {
-        calls.cancel(call).await.expect("cancelled");
+        node.records.cancel(call).await.expect("cancelled");
     }
     wait_until("all loops ended", || functions.live() == 0).await;
 }

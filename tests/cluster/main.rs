@@ -20,6 +20,7 @@ mod faasm_functions;
 mod fencing;
 mod file_sweep;
 mod files;
+mod following;
 mod hostile;
 mod http;
 mod jobs;

@@ -15,7 +15,11 @@ fn peer(node: u64) -> Peer {
 }
 
 fn say(cluster: &Cluster, from: u64, message: CallMessage) {
-    let said = cluster.node(0).handles().calls.message(peer(from), &encode(&message), Bytes::new());
+    let said = cluster.node(0).handles().call_service().message(
+        peer(from),
+        &encode(&message),
+        Bytes::new(),
+    );
     said.expect("it is well-formed");
 }
 

@@ -5,12 +5,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use faasm::calls::{FinishedCall, InvokeRequest};
 use faasm::config::{ClusterConfig, NodeAddress, NodeConfig, NodeOptions};
 use faasm::errno::CallError;
 use faasm::id::{BlobHash, ClusterId, FunctionKey, NodeId};
 use faasm::net::CertificateAuthority;
 use faasm::node::{Node, TLS_DIR};
+use faasm::records::{FinishedCall, InvokeRequest};
 use faasm::wire::consensus::ConsensusCommand;
 use faasm::wire::function::{FunctionEntry, FunctionLimits, UploadOptions as FunctionOptions};
 
@@ -114,7 +114,7 @@ impl Cluster {
         args: &[&str],
     ) -> Result<FinishedCall, CallError> {
         let request = request(name, input, args);
-        let invoked = self.node(at).handles().calls.invoke(request);
+        let invoked = self.node(at).handles().invoker.invoke(request);
         tokio::time::timeout(PATIENCE, invoked).await.expect("the call ends")
     }
 }

@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use faasm::config::FunctionOptions;
 use faasm::id::{BlobHash, CallId, FunctionKey, NodeId};
-use faasm::instance::{CallControl, EndReason, FunctionJob, FunctionSetup, Functions, JobOutcome};
+use faasm::instance::{
+    CallControl, CallDescription, EndReason, FunctionJob, FunctionSetup, Functions, JobOutcome,
+};
 use faasm::mpi::context;
 use faasm::mpi::engine::{RankEndpoint, RankTraffic, RankWorld};
 use faasm::wire::calls::CallEntry;
@@ -127,12 +129,14 @@ impl Ranks {
                 let control = CallControl::new();
                 let seat = context::seat(endpoint(rank, &control));
                 self.functions.run(FunctionJob {
-                    call: CallId::random(),
-                    key: FunctionKey::new("tester", "f").expect("a name"),
-                    entry: entry.clone(),
-                    start: CallEntry::Main,
-                    args: args.iter().map(|arg| (*arg).to_owned()).collect(),
-                    input: self.input.clone(),
+                    call: Arc::new(CallDescription {
+                        call: CallId::random(),
+                        key: FunctionKey::new("tester", "f").expect("a name"),
+                        entry: entry.clone(),
+                        start: CallEntry::Main,
+                        args: args.iter().map(|arg| (*arg).to_owned()).collect(),
+                        input: self.input.clone(),
+                    }),
                     control: control.clone(),
                     host: Arc::new(Alone),
                     state: None,

@@ -1,6 +1,9 @@
-//! Accepted calls while all nodes lose their power at once.
+//! Accepted calls while nodes stop, die, or all lose their power at once.
 
 use std::time::Duration;
+
+use faasm::api::calls::CallView;
+use rustix::process::Signal;
 
 use crate::common::processes::{PATIENCE, Processes, wait_for};
 
@@ -39,4 +42,30 @@ fn a_power_failure_of_all_nodes_loses_no_accepted_call() {
     }
     let before = cluster.ask(2, &format!("GET /v1/calls/{done}/output"), b"");
     assert_eq!(before.text(), "before");
+}
+
+#[test]
+fn a_job_runs_again_when_its_home_dies_and_large_outputs_outlive_a_node_that_stops() {
+    let cluster = Processes::up(3);
+    cluster.must_upload(1, "announce", "retries=1");
+    cluster.must_upload(1, "big_output", "");
+    let job = cluster.submit(1, "announce", "mpi=3&map_by=node&arg=2000", b"");
+    cluster.running(1, &job);
+    cluster.kill(1);
+    let record = wait_for("the end of the job", PATIENCE, || {
+        let answer = cluster.ask(2, &format!("GET /v1/calls/{job}?wait=20s"), b"");
+        (answer.status == 200).then(|| answer.json::<CallView>()).filter(|it| it.phase == "done")
+    });
+    assert_eq!((record.result, record.attempt), (Some(0), 1), "{record:?}");
+    let log = cluster.ask(3, &format!("GET /v1/calls/{job}/logs"), b"").text();
+    assert_eq!(log.matches("after").count(), 3, "{log}");
+
+    cluster.restart();
+    let made = cluster.invoke(3, "big_output", "arg=3000000&node=3", b"");
+    cluster.signal(3, Signal::TERM);
+    wait_for("n3 to stop", PATIENCE, || cluster.ready(3).is_none().then_some(()));
+    let line = format!("GET /v1/calls/{}/output", made.header("faasm-call"));
+    for node in [1, 2] {
+        assert!(cluster.ask(node, &line, b"").body == made.body, "n{node}");
+    }
 }

@@ -11,7 +11,9 @@ use faasm::budget::ByteBudget;
 use faasm::config::FunctionOptions;
 use faasm::files::{FileTrees, TreeMount};
 use faasm::id::{BlobHash, CallId, FunctionKey, Name};
-use faasm::instance::{CallControl, FunctionJob, FunctionSetup, Functions, JobOutcome};
+use faasm::instance::{
+    CallControl, CallDescription, FunctionJob, FunctionSetup, Functions, JobOutcome,
+};
 use faasm::wire::calls::CallEntry;
 use faasm::wire::function::{FunctionEntry, FunctionLimits, FunctionSettings};
 use parking_lot::Mutex;
@@ -88,12 +90,14 @@ impl World {
         };
         let (done, outcome) = mpsc::channel();
         self.functions.run(FunctionJob {
-            call: CallId::random(),
-            key: FunctionKey::new(user, "f").expect("a name"),
-            entry: Arc::new(entry),
-            start: CallEntry::Main,
-            args: args.iter().map(|arg| (*arg).to_owned()).collect(),
-            input: Bytes::from_static(input),
+            call: Arc::new(CallDescription {
+                call: CallId::random(),
+                key: FunctionKey::new(user, "f").expect("a name"),
+                entry: Arc::new(entry),
+                start: CallEntry::Main,
+                args: args.iter().map(|arg| (*arg).to_owned()).collect(),
+                input: Bytes::from_static(input),
+            }),
             control: CallControl::new(),
             host: Arc::new(Alone),
             state: None,

@@ -14,7 +14,8 @@ use faasm::instance::values::{
     FetchRequest, MissingValue, PushContent, StateHost, UpcomingWrite, ValuePart,
 };
 use faasm::instance::{
-    CallControl, EndReason, FunctionJob, FunctionSetup, Functions, JobOutcome, StateSpace,
+    CallControl, CallDescription, EndReason, FunctionJob, FunctionSetup, Functions, JobOutcome,
+    StateSpace,
 };
 use faasm::state::local::{LocalTier, LocalTierSetup};
 use faasm::wire::calls::CallEntry;
@@ -86,12 +87,14 @@ impl World {
         let (done, outcome) = mpsc::channel();
         let control = CallControl::new();
         self.functions.run(FunctionJob {
-            call: CallId::random(),
-            key: FunctionKey::new(user, "f").expect("a name"),
-            entry: Arc::new(entry),
-            start: CallEntry::Main,
-            args: args.iter().map(|arg| (*arg).to_owned()).collect(),
-            input: Bytes::new(),
+            call: Arc::new(CallDescription {
+                call: CallId::random(),
+                key: FunctionKey::new(user, "f").expect("a name"),
+                entry: Arc::new(entry),
+                start: CallEntry::Main,
+                args: args.iter().map(|arg| (*arg).to_owned()).collect(),
+                input: Bytes::new(),
+            }),
             control: control.clone(),
             host: Arc::new(Alone),
             state: Some(Arc::new(self.local.clone())),

@@ -9,7 +9,9 @@ use bytes::Bytes;
 use faasm::config::FunctionOptions;
 use faasm::errno::Errno;
 use faasm::id::{BlobHash, CallId, FunctionKey};
-use faasm::instance::{CallControl, EndReason, FunctionJob, FunctionSetup, Functions, JobOutcome};
+use faasm::instance::{
+    CallControl, CallDescription, EndReason, FunctionJob, FunctionSetup, Functions, JobOutcome,
+};
 use faasm::wire::calls::CallEntry;
 use faasm::wire::function::{FunctionEntry, FunctionLimits, FunctionSettings};
 use tokio::runtime::Runtime;
@@ -80,12 +82,14 @@ impl NetworkWorld {
         let (done, outcome) = mpsc::channel();
         let control = CallControl::new();
         self.functions.run(FunctionJob {
-            call: CallId::random(),
-            key: FunctionKey::new("alice", "f").expect("a name"),
-            entry: Arc::new(entry),
-            start: CallEntry::Main,
-            args: args.iter().map(|arg| (*arg).to_owned()).collect(),
-            input: Bytes::new(),
+            call: Arc::new(CallDescription {
+                call: CallId::random(),
+                key: FunctionKey::new("alice", "f").expect("a name"),
+                entry: Arc::new(entry),
+                start: CallEntry::Main,
+                args: args.iter().map(|arg| (*arg).to_owned()).collect(),
+                input: Bytes::new(),
+            }),
             control: control.clone(),
             host: Arc::new(Alone),
             state: None,

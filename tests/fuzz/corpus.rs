@@ -8,8 +8,8 @@ use faasm::net::{CertificateAuthority, fuzzing as net};
 use faasm::wire::blobs::{BlobBulk, BulkReply, HaveBlobs, LackingBlobs};
 use faasm::wire::calls::{
     CallBulk, CallDone, CallEntry, CallMessage, CallPhase, CallRecord, CallReply, CallRequest,
-    CallSummary, CallTimes, FunctionWork, PayloadLocation, PayloadRef, RoomReport, StartCall,
-    TreeContext,
+    CallSummary, CallTimes, FunctionWork, PayloadKey, PayloadKind, PayloadLocation, PayloadRef,
+    RoomReport, StartCall, TreeContext,
 };
 use faasm::wire::consensus::{
     ConsensusAnswer, ConsensusCommand, ConsensusMessage, ConsensusRequest, LogProposal,
@@ -18,7 +18,8 @@ use faasm::wire::consensus::{
 use faasm::wire::function::{FunctionEntry, FunctionLimits, PlacementPolicy, UploadOptions};
 use faasm::wire::hello::HelloMessage;
 use faasm::wire::jobs::{
-    JobAbort, JobRecord, JobTraffic, RankEnd, RankSummary, ReserveRanks, SentTraffic,
+    JobAbort, JobMessage, JobRecord, JobRequest, JobTraffic, RankEnd, RankSummary, ReserveRanks,
+    SentTraffic,
 };
 use faasm::wire::load::{LoadReport, LoadRumor, NodeLoad};
 use faasm::wire::members::{KeyHash, MemberCommand, TokenHash};
@@ -32,6 +33,7 @@ use rustls_pki_types::pem::PemObject;
 
 const NODE: NodeId = NodeId(2);
 const CALL: CallId = CallId(0x0123_4567_89ab_cdef);
+const KEPT: PayloadKey = PayloadKey { call: CALL, attempt: Attempt(0), kind: PayloadKind::Output };
 const TIMES: CallTimes = CallTimes { accepted_us: 1_000, started_us: 2_000, ended_us: 3_000 };
 const RUMOR: LoadRumor = LoadRumor {
     node: 4,
@@ -84,7 +86,7 @@ fn seat() -> RankSeat {
 
 fn reserve() -> ReserveRanks {
     let (user, name) = ("alice".into(), "jacobi".into());
-    ReserveRanks { world: CALL, ticket: 17, user, name, ranks: 4, instances: 100 }
+    ReserveRanks { ticket: 17, user, name, ranks: 4, instances: 100 }
 }
 
 /// The end of a call, its output inline.
@@ -282,34 +284,31 @@ pub fn heads() -> [Vec<Vec<u8>>; 14] {
             bytes(&CallMessage::Keep(Box::new(record()))),
             bytes(&CallMessage::Involved(CALL)),
             bytes(&CallMessage::Start(StartCall { seat: Some((seat(), 17)), ..start(4) })),
-            bytes(&CallMessage::Printed(CALL, 3)),
-            bytes(&CallMessage::Tolerates(CALL, 3)),
-            bytes(&CallMessage::Release(CALL, 17)),
+            bytes(&CallMessage::Job(CALL, JobMessage::Printed(3))),
+            bytes(&CallMessage::Job(CALL, JobMessage::Tolerates(3))),
+            bytes(&CallMessage::Job(CALL, JobMessage::Release(17))),
         ],
         vec![
             bytes(&CallRequest::Clear(CALL, 1)),
             bytes(&CallRequest::Recorded(list_rows())),
             bytes(&CallRequest::Lookup(CALL)),
             bytes(&CallRequest::Cancel(CALL)),
-            bytes(&CallRequest::List(100)),
-            bytes(&CallRequest::Reserve(reserve())),
-            bytes(&CallRequest::Follow(CALL, 9)),
-            bytes(&CallRequest::Type(CALL, 9, true)),
-            bytes(&CallRequest::Typed(CALL, 9)),
+            bytes(&CallRequest::List(100, None)),
+            bytes(&CallRequest::Job(CALL, JobRequest::Reserve(reserve()))),
+            bytes(&CallRequest::Follow(CALL, Attempt(0), 9)),
+            bytes(&CallRequest::Job(CALL, JobRequest::Type(9, true))),
+            bytes(&CallRequest::Job(CALL, JobRequest::Typed(9))),
         ],
         vec![
             bytes(&CallReply::Done),
-            bytes(&CallReply::NoRoom(ROOM)),
+            bytes(&CallReply::NoRoom(3)),
             bytes(&CallReply::Text(true)),
             bytes(&CallReply::Taken(9)),
             bytes(&CallReply::Record(Box::new(record()))),
             bytes(&CallReply::Rows(vec![row()])),
             bytes(&CallReply::Calls(vec![summary(); 4])),
         ],
-        vec![
-            bytes(&CallBulk::Start(Box::new(start(100_000)))),
-            bytes(&CallBulk::Output(CALL, Attempt(0))),
-        ],
+        vec![bytes(&CallBulk::Input(CALL, Attempt(0))), bytes(&CallBulk::Kept(KEPT))],
         vec![
             bytes(&BlobBulk::Fetch(BlobHash::of(b"x"))),
             bytes(&BlobBulk::Store(BlobHash::of(b"x"), 1 << 20)),

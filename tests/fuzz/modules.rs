@@ -10,8 +10,8 @@ use faasm::errno::{CallError, Errno};
 use faasm::gateway::upload::check_module;
 use faasm::id::{BlobHash, CallId, FunctionKey};
 use faasm::instance::{
-    CallControl, CallHost, ChainTarget, EndReason, FunctionJob, FunctionSetup, Functions,
-    ModuleSource,
+    CallControl, CallDescription, CallHost, ChainTarget, EndReason, FunctionJob, FunctionSetup,
+    Functions, ModuleSource,
 };
 use faasm::wire::calls::CallEntry;
 use faasm::wire::function::{FunctionEntry, FunctionLimits};
@@ -145,12 +145,14 @@ fn run(input: &[u8], given: Bytes, limit: Duration) -> Result<u8, String> {
     let (done, outcome) = mpsc::channel();
     let control = CallControl::new();
     WORLD.functions.run(FunctionJob {
-        call: CallId::random(),
-        key: FunctionKey::new("tester", "function").expect("a name"),
-        entry: Arc::new(entry),
-        start: CallEntry::Main,
-        args: vec!["one".to_owned()],
-        input: given,
+        call: Arc::new(CallDescription {
+            call: CallId::random(),
+            key: FunctionKey::new("tester", "function").expect("a name"),
+            entry: Arc::new(entry),
+            start: CallEntry::Main,
+            args: vec!["one".to_owned()],
+            input: given,
+        }),
         control: control.clone(),
         host: Arc::new(Nothing),
         state: None,

@@ -43,14 +43,14 @@ pub(super) async fn tree(
     gateway: &GatewayState,
     call: CallId,
 ) -> Result<(Name, Arc<TreeMount>), ApiError> {
-    let record = gateway.handles.calls.record(call).await?;
+    let record = gateway.handles.records.record(call).await?;
     let user = Name::new(&record.user)?;
     let Some(job) = record.job else {
         let detail = format!("{call} is not an MPI job, and has no files of its own");
         return Err(ApiError::new(Errno::NoEnt, detail));
     };
     let mount = gateway.handles.files.of_job(&user, call, job.epoch);
-    gateway.handles.calls.tells_of_changes(&mount, call, record.home);
+    gateway.handles.jobs.announce_changes(&mount, call, record.home);
     let path = FilePath::of(user.clone(), "")?;
     mount.refresh().await.map_err(|error| told(error, &path))?;
     Ok((user, mount))

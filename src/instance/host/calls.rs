@@ -21,7 +21,7 @@ type CallCode = wasmtime::Result<i32>;
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     let module = "faasm";
     linker.func_wrap(module, "input_size", |caller: Caller<'_, InstanceState>| {
-        size(caller.data().input.len())
+        size(caller.data().call.input.len())
     })?;
     linker.func_wrap_async(module, "input_read", |mut caller, (at, len): (u32, u32)| {
         Box::new(async move { input_read(&mut caller, at, len).await })
@@ -118,7 +118,7 @@ fn error_read(mut caller: Caller<'_, InstanceState>, call: u32, at: u32, len: u3
 
 /// Copies the input, at most `len` bytes; gives their number.
 pub async fn input_read(caller: &mut Caller<'_, InstanceState>, at: u32, len: u32) -> CallCode {
-    let input = caller.data().input.clone();
+    let input = caller.data().call.input.clone();
     copy_out(caller, &input, at, len).await
 }
 

@@ -18,8 +18,8 @@ use crate::errno::{CallError, Errno};
 use crate::id::{BlobHash, CallId, FunctionKey};
 use crate::instance::setup::FunctionSetup;
 use crate::instance::{
-    CallControl, CallHost, ChainTarget, FunctionJob, Functions, InstanceState, JobOutcome,
-    ModuleSource, StateSpace,
+    CallControl, CallDescription, CallHost, ChainTarget, FunctionJob, Functions, InstanceState,
+    JobOutcome, ModuleSource, StateSpace,
 };
 use crate::wire::calls::CallEntry;
 use crate::wire::function::{FunctionEntry, FunctionLimits};
@@ -217,12 +217,14 @@ pub fn start_call(functions: &Functions, call: TestCall) -> TestCallRun {
     let live = Arc::downgrade(&token);
     let control = CallControl::new();
     functions.run(FunctionJob {
-        call: CallId::random(),
-        key: FunctionKey::new("tester", "function").unwrap(),
-        entry: call.entry,
-        start: call.start,
-        args: call.args,
-        input: call.input,
+        call: Arc::new(CallDescription {
+            call: CallId::random(),
+            key: FunctionKey::new("tester", "function").unwrap(),
+            entry: call.entry,
+            start: call.start,
+            args: call.args,
+            input: call.input,
+        }),
         control: control.clone(),
         host: call.host,
         state: call.state,
@@ -308,12 +310,14 @@ impl FakeHost {
         let (send, outcome) = oneshot::channel();
         let control = CallControl::new();
         functions.run(FunctionJob {
-            call: CallId::random(),
-            key: FunctionKey::new("tester", "child").unwrap(),
-            entry,
-            start,
-            args: Vec::new(),
-            input,
+            call: Arc::new(CallDescription {
+                call: CallId::random(),
+                key: FunctionKey::new("tester", "child").unwrap(),
+                entry,
+                start,
+                args: Vec::new(),
+                input,
+            }),
             control: control.clone(),
             host: Arc::new(FakeHost::default()),
             state: None,

@@ -8,10 +8,10 @@ use super::log::ShardRecord;
 use super::{ShardStore, StoreError};
 use crate::id::NodeId;
 use crate::state::values::{
-    ApplyFault, BOUND, ChunkSource, ElementBound, FileId, NextRecord, OpDecision, ReadPlan,
-    ReadTarget, RowPlace, ShardChangeRecord, ShardFileSystem, WriteStatus, damaged,
+    ApplyFault, BOUND, CallRows, ChunkSource, ElementBound, FileId, NextRecord, OpDecision,
+    ReadPlan, ReadTarget, RowPlace, ShardChangeRecord, ShardFileSystem, WriteStatus, damaged,
 };
-use crate::wire::records::{CallRow, ListRows, MAX_ROW_PIECE};
+use crate::wire::records::{CallRow, ListRows, MAX_ROW_PIECE, RowChange};
 use crate::wire::shards::{ShardId, StateKey};
 use crate::wire::state::{
     ByteExtent, CHUNK, ListValues, ListedValue, MAX_PIECE, OpRefusal, OwnerAnswer, OwnerRequest,
@@ -71,15 +71,13 @@ impl ShardStore {
         Ok(copy.values.overdue(now, is_over).or_else(|| copy.values.forget(is_over)))
     }
 
-    /// The record that forgets accepted calls which were kept long enough, or of which a user has more than so
-    /// many, or all have.
-    pub fn overdue_rows(
+    /// The record of a change of rows, if `change` finds that one is due.
+    pub fn row_change(
         &self,
         shard: ShardId,
-        now_ms: u64,
-        most: (usize, usize),
+        change: impl FnOnce(&CallRows) -> Option<RowChange>,
     ) -> Result<Option<Bytes>, StoreError> {
-        let change = self.usable(shard)?.values.rows.overdue(now_ms, most);
+        let change = change(&self.usable(shard)?.values.rows);
         Ok(change.map(|change| ShardChangeRecord::Rows(Box::new(change)).encode(&[])))
     }
 

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::change::{ShardChangeRecord, WriteEffect};
 use super::head::KeyHead;
 use super::read::ReadPlan;
-use super::rows::{CallRows, RowPlace};
+use super::rows::RowPlace;
 use super::sessions::WriteStatus;
 use super::staged::StagedBytes;
 use super::table::{KEY_COST, ShardValues};
@@ -168,15 +168,7 @@ impl ShardValues {
         let stored = self.rows.get(request.call);
         match records::decide(stored.map(|stored| &stored.row), &request.op, bytes) {
             RowDecision::Answer(answer) => {
-                let (places, from) = match (&request.op, stored) {
-                    (RowOp::Read { order: true, from }, Some(stored)) => (&stored.order, *from),
-                    (RowOp::Read { from, .. }, Some(stored)) => (&stored.end, *from),
-                    (_, Some(stored)) if !matches!(request.op, RowOp::More { .. }) => {
-                        (&stored.end, 0)
-                    }
-                    _ => return OpDecision::Answer(OwnerAnswer::Row(Box::new(answer))),
-                };
-                let (places, skip) = CallRows::pieces(places, from, MAX_ROW_PIECE as u64);
+                let (places, skip) = self.rows.beside(request).unwrap_or_default();
                 OpDecision::Row(answer, places, skip)
             }
             RowDecision::Change(change) => {

@@ -8,7 +8,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::apply::{ApplyFault, FileId, ShardFileSystem};
 use crate::id::{CallId, NodeId};
-use crate::wire::records::{CallRow, ListRows, RowBytes, RowChange};
+use crate::wire::records::{
+    CallRow, ListRows, MAX_ROW_PIECE, RowBytes, RowChange, RowOp, RowRequest,
+};
 
 /// Length at which another file is begun.
 const FULL: u64 = if cfg!(test) { 256 << 10 } else { 8 << 20 };
@@ -275,6 +277,17 @@ impl CallRows {
         self.files.keys().copied().collect()
     }
 
+    /// The pieces that go beside the answer to a request, and how many of their first bytes do not.
+    pub fn beside(&self, request: &RowRequest) -> Option<(Vec<RowPlace>, u64)> {
+        let stored = self.get(request.call)?;
+        let (places, from) = match request.op {
+            RowOp::Get => (&stored.end, 0),
+            RowOp::Read { order, from } => (if order { &stored.order } else { &stored.end }, from),
+            _ => return None,
+        };
+        Some(Self::pieces(places, from, MAX_ROW_PIECE as u64))
+    }
+
     /// The pieces that hold these bytes, from `from` on and at most `most`, and how many of the first are not wanted.
     pub fn pieces(places: &[RowPlace], from: u64, most: u64) -> (Vec<RowPlace>, u64) {
         let (mut at, mut skip, mut found) = (0, 0, Vec::new());
@@ -321,7 +334,17 @@ impl CallRows {
                 |call: &CallId| self.all.get(call).is_some_and(|stored| stored.row.is_over());
             gone.extend(calls.take(2 * surplus).filter(ended).take(surplus));
         }
-        let gone = gone.into_iter().filter(|call| !self.logged.contains_key(call));
+        self.forget(gone.into_iter())
+    }
+
+    /// The rows of a removed user: those of its requests before a time.
+    pub fn of_removed(&self, user: &str, before_us: u64) -> Option<RowChange> {
+        let calls = self.users.get(user)?.by_time.range(..(before_us, CallId(0)));
+        self.forget(calls.map(|(_, call)| *call))
+    }
+
+    fn forget(&self, gone: impl Iterator<Item = CallId>) -> Option<RowChange> {
+        let gone = gone.filter(|call| !self.logged.contains_key(call));
         let gone: Vec<CallId> = gone.take(MAX_FORGOTTEN).collect();
         (!gone.is_empty()).then_some(RowChange::Forget(gone))
     }

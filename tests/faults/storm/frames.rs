@@ -252,7 +252,7 @@ impl Storm {
         match self.mutator.rng().random_range(0..4) {
             0 => CallRequest::Lookup(self.call_id()),
             1 => CallRequest::Cancel(self.call_id()),
-            2 => CallRequest::List(u32::try_from(self.mutator.number(5)).unwrap_or(u32::MAX)),
+            2 => CallRequest::List(u32::try_from(self.mutator.number(5)).unwrap_or(u32::MAX), None),
             _ => CallRequest::Clear(self.call_id(), 1),
         }
     }

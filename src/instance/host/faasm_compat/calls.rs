@@ -15,7 +15,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
         Box::new(async move {
             match u32::try_from(len) {
                 Ok(len) if len > 0 => calls::input_read(&mut caller, at, len).await,
-                _ => Ok(i32::try_from(caller.data().input.len()).unwrap_or(i32::MAX)),
+                _ => Ok(i32::try_from(caller.data().call.input.len()).unwrap_or(i32::MAX)),
             }
         })
     })?;

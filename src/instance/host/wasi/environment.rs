@@ -47,7 +47,7 @@ pub fn add(linker: &mut Linker<InstanceState>, more: MoreNames) -> wasmtime::Res
 /// upload, then the job. Where the working directory is only the host knows.
 fn environment(state: &InstanceState, more: MoreNames) -> Vec<String> {
     let wasi = &state.wasi;
-    let mut all = vec![format!("USER={}", state.user)];
+    let mut all = vec![format!("USER={}", state.call.key.user)];
     let directory = match &wasi.files {
         InstanceFiles::Unused(source) => {
             all.push("HOME=/".to_owned());

@@ -82,7 +82,7 @@ fn args_get(mut caller: Caller<'_, InstanceState>, argv: u32, buffer: u32) -> Re
 
 /// The function's name, then its arguments.
 pub fn args(state: &InstanceState) -> Vec<&str> {
-    std::iter::once(state.name.as_str()).chain(state.args.iter().map(String::as_str)).collect()
+    std::iter::once(state.call.key.name.as_str()).chain(state.args()).collect()
 }
 
 fn clock_res_get(mut caller: Caller<'_, InstanceState>, id: u32, at: u32) -> Result {

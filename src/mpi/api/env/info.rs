@@ -61,7 +61,8 @@ fn environment(cx: &mut CallContext<'_>) -> InfoHints {
         _ => "MPI_THREAD_SINGLE",
     };
     let state = cx.state();
-    let (command, argv) = (state.name.to_string(), state.args.join(" "));
+    let command = state.call.key.name.to_string();
+    let argv = state.args().collect::<Vec<_>>().join(" ");
     let all = [
         ("command", command.as_str()),
         ("argv", &argv),

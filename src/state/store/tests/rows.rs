@@ -159,11 +159,22 @@ fn files_go_with_the_calls_that_were_kept_long_enough() {
         names.filter(|name| name.starts_with('r')).count()
     };
     assert!(files(&node) >= 5);
-    assert_eq!(node.store.overdue_rows(SHARD, 1_004, (100, 100)).unwrap(), None, "too young");
+    assert_eq!(
+        node.store.row_change(SHARD, |rows| rows.overdue(1_004, (100, 100))).unwrap(),
+        None,
+        "too young"
+    );
     for most in [(30, 100), (100, 30)] {
-        assert!(node.store.overdue_rows(SHARD, 1_004, most).unwrap().is_some(), "more than 30");
+        assert!(
+            node.store.row_change(SHARD, |rows| rows.overdue(1_004, most)).unwrap().is_some(),
+            "more than 30"
+        );
     }
-    let record = node.store.overdue_rows(SHARD, 1_005, (100, 100)).unwrap().expect("all are old");
+    let record = node
+        .store
+        .row_change(SHARD, |rows| rows.overdue(1_005, (100, 100)))
+        .unwrap()
+        .expect("all are old");
     let seq = node.log(record);
     node.store.apply(SHARD, seq, 0).unwrap();
     assert_eq!(node.row(3, RowOp::Get, b"").0, RowAnswer::Missing);

@@ -1,0 +1,101 @@
+//! The actor of calls: it checks deadlines at every tick, and sees peers connect and disconnect.
+
+use std::time::Duration;
+
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+
+use super::CallService;
+use crate::actor::Supervised;
+use crate::calls::session_watch::SessionWatch;
+use crate::records::Adopter;
+
+/// How often deadlines are checked while few calls are live.
+const TICK: Duration = Duration::from_millis(10);
+/// Accepted calls that nobody answers for are looked for every so many ticks.
+const ADOPT_EVERY: u64 = 20;
+/// Gauges and old records are seen to every so many ticks.
+const HOUSEKEEPING_EVERY: u64 = 100;
+
+/// What the actor does; the simulation does the same without one.
+pub(super) struct CallUpkeep {
+    service: CallService,
+    watch: SessionWatch,
+    adopter: Adopter,
+    ticks: u64,
+}
+
+impl CallUpkeep {
+    pub fn new(service: CallService) -> Self {
+        let watch = SessionWatch::new(service.calls.clone());
+        Self { watch, adopter: Adopter::new(service.invoker.clone()), service, ticks: 0 }
+    }
+
+    pub fn peers_changed(&mut self) {
+        let (lost, connected) = self.watch.peers_changed();
+        lost.into_iter().for_each(|node| self.service.jobs.node_lost(node));
+        connected.into_iter().for_each(|node| self.service.records.copies.resend(node));
+    }
+
+    pub fn tick(&mut self) {
+        self.ticks += 1;
+        self.service.jobs.tick();
+        self.watch.tick(self.ticks);
+        if self.ticks.is_multiple_of(ADOPT_EVERY) {
+            self.adopter.look();
+        }
+        if self.ticks.is_multiple_of(HOUSEKEEPING_EVERY) {
+            self.watch.housekeeping();
+            self.service.records.copies.housekeeping();
+        }
+    }
+}
+
+/// Starts the actor.
+pub(super) async fn spawn(service: CallService) -> anyhow::Result<Supervised> {
+    Ok(crate::actor::keep(move || CallsTicker { service: service.clone() }).await?)
+}
+
+struct CallsTicker {
+    service: CallService,
+}
+
+enum Message {
+    Tick,
+    PeersChanged,
+}
+
+impl Actor for CallsTicker {
+    type Msg = Message;
+    type State = CallUpkeep;
+    type Arguments = ();
+
+    async fn pre_start(
+        &self,
+        me: ActorRef<Message>,
+        (): (),
+    ) -> Result<CallUpkeep, ActorProcessingErr> {
+        me.send_interval(TICK, || Message::Tick);
+        let mut peers = self.service.calls.node.net.peers();
+        tokio::spawn(async move {
+            while peers.changed().await.is_ok() {
+                if me.cast(Message::PeersChanged).is_err() {
+                    return;
+                }
+            }
+        });
+        Ok(CallUpkeep::new(self.service.clone()))
+    }
+
+    async fn handle(
+        &self,
+        _: ActorRef<Message>,
+        message: Message,
+        watch: &mut CallUpkeep,
+    ) -> Result<(), ActorProcessingErr> {
+        match message {
+            Message::PeersChanged => watch.peers_changed(),
+            Message::Tick => watch.tick(),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,152 @@
+//! The ports of calls on a real node: QUIC, Raft and WebAssembly.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use tokio::sync::watch;
+
+use crate::calls::ports::{CallTransport, FunctionRegistry, InstanceHost};
+use crate::consensus::Consensus;
+use crate::id::{CallId, FunctionKey, Incarnation, Name, NodeId};
+use crate::instance::network::NetworkPolicy;
+use crate::instance::{FunctionJob, Functions};
+use crate::net::{Net, PeerTable, RequestError, SendError, ServiceId};
+use crate::wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
+use crate::wire::decode;
+use crate::wire::function::FunctionEntry;
+use crate::wire::users::UserRole;
+
+impl CallTransport for Net {
+    fn peers(&self) -> watch::Receiver<Arc<PeerTable>> {
+        Net::peers(self)
+    }
+
+    fn send(&self, to: NodeId, message: &CallMessage, body: Bytes) -> Result<(), SendError> {
+        Net::send(self, to, ServiceId::Calls, message, body)
+    }
+
+    fn request(
+        &self,
+        to: NodeId,
+        request: CallRequest,
+        body: Bytes,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<(CallReply, Bytes), RequestError>> {
+        Box::pin(async move {
+            let reply = Net::request(self, to, ServiceId::Calls, &request, body, deadline);
+            let reply = reply.await?;
+            let head = decode("call reply", &reply.head);
+            let head = head.map_err(|error| RequestError::Bad(to, error.to_string()))?;
+            Ok((head, reply.body))
+        })
+    }
+
+    fn fetch(
+        &self,
+        from: NodeId,
+        head: CallBulk,
+        len: u64,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Bytes, String>> {
+        let fetch = async move {
+            let bulk = self.bulk(from, ServiceId::Calls, &head, deadline).await;
+            let mut stream = bulk.map_err(|error| error.to_string())?.recv;
+            let mut told = [0; 8];
+            let there = stream.read_exact(&mut told).await;
+            there.map_err(|_| "that node has them no more".to_owned())?;
+            if u64::from_le_bytes(told) != len {
+                return Err("that node has other bytes under this call".to_owned());
+            }
+            let most = usize::try_from(len).unwrap_or(usize::MAX);
+            let bytes = stream.read_to_end(most).await.map_err(|error| error.to_string())?;
+            let whole = bytes.len() as u64 == len;
+            whole.then(|| bytes.into()).ok_or_else(|| "they did not arrive whole".to_owned())
+        };
+        Box::pin(async move {
+            let fetched = tokio::time::timeout_at(deadline.into(), fetch).await;
+            fetched.map_err(|_| "that node did not send them in time".to_owned())?
+        })
+    }
+}
+
+impl FunctionRegistry for Consensus {
+    fn function(&self, key: &FunctionKey) -> Option<Arc<FunctionEntry>> {
+        Consensus::function(self, key)
+    }
+
+    fn session_is_live(&self) -> bool {
+        Consensus::session_is_live(self)
+    }
+
+    fn sessions(&self) -> BTreeMap<NodeId, Incarnation> {
+        self.in_service().into_iter().map(|(node, life, _)| (node, life)).collect()
+    }
+
+    fn keepers(&self) -> BTreeSet<NodeId> {
+        let live = self.in_service();
+        let stay: BTreeSet<_> =
+            live.iter().filter(|(_, _, drains)| !drains).map(|(node, ..)| *node).collect();
+        if stay.is_empty() { live.into_iter().map(|(node, ..)| node).collect() } else { stay }
+    }
+
+    fn own_session(&self) -> Option<u64> {
+        self.session().filter(|_| self.session_is_live())
+    }
+
+    fn session_of(&self, node: NodeId) -> Option<u64> {
+        Self::session_of(self, node)
+    }
+
+    fn session_is_over(&self, node: NodeId, opened: u64) -> bool {
+        self.session_of(node) != Some(opened) && self.status().applied >= opened
+    }
+
+    fn running_quota(&self, user: &Name) -> u32 {
+        self.users().get(user.as_str()).map_or(0, |user| user.quotas.running)
+    }
+
+    fn awaits(&self, call: CallId, children: Vec<CallId>) {
+        Consensus::awaits(self, call, children);
+    }
+
+    fn resumes(&self, call: CallId) {
+        // It is on its way already; done when all nodes know.
+        drop(Consensus::resumes(self, call));
+    }
+
+    fn end_locks(&self, call: CallId) -> Option<BoxFuture<'static, ()>> {
+        Consensus::end_call(self, call)
+    }
+
+    fn network(&self, user: &Name) -> NetworkPolicy {
+        let users = self.users();
+        let entry = users.get(user.as_str());
+        let members = self.members();
+        let texts = members.iter().flat_map(|member| [&member.quic, &member.http]);
+        let addresses = texts.filter_map(|text| text.parse::<SocketAddr>().ok());
+        NetworkPolicy {
+            rules: entry.and_then(|user| user.settings.network.clone()),
+            // Only admins upload functions under a name that is no user's.
+            is_admin: entry.is_none_or(|user| user.role == UserRole::Admin),
+            nodes: addresses.map(|address| address.ip()).collect(),
+        }
+    }
+
+    fn user_since(&self, user: &Name) -> u64 {
+        self.users().get(user.as_str()).map_or(0, |user| user.created_ms)
+    }
+}
+
+impl InstanceHost for Functions {
+    fn capacity(&self) -> usize {
+        Functions::capacity(self)
+    }
+
+    fn run(&self, job: FunctionJob) {
+        Functions::run(self, job);
+    }
+}

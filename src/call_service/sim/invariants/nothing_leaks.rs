@@ -1,0 +1,19 @@
+//! When no call lives, a node holds nothing for calls.
+
+use crate::call_service::sim::world::SimCallNode;
+
+/// Looks at a node's books.
+pub fn check(node: &SimCallNode) -> Result<(), String> {
+    let calls = &node.service.calls;
+    let counts = [
+        ("calls in the tree", usize::from(!calls.read(|tree| tree.is_empty()))),
+        ("living calls and roots", node.service.records.living_here()),
+    ];
+    let all =
+        counts.into_iter().chain(calls.accounts.leftovers()).chain(node.scheduler.leftovers());
+    let left: Vec<_> = all.filter(|(_, count)| *count != 0).collect();
+    if left.is_empty() {
+        return Ok(());
+    }
+    Err(format!("{} has these left: {left:?}", node.life.node))
+}

@@ -1,0 +1,29 @@
+//! A call whose large input comes on a stream of its own, behind what is said of the call.
+
+use std::time::Duration;
+
+use super::guests::GuestProgram;
+use super::repeats::{on_three_nodes, request};
+
+/// Longer than what travels with a message.
+const LARGE: u32 = 70_000;
+/// Calls that are cancelled; about every second cancel comes before the input.
+const CALLS: usize = 20;
+
+#[test]
+fn a_cancel_that_comes_before_the_start_ends_the_call() {
+    on_three_nodes(|world, nodes| async move {
+        for at in 0..CALLS {
+            let mut request = request();
+            request.input = GuestProgram { padding: LARGE, ..GuestProgram::chain(0) }.to_input();
+            request.pin = vec![nodes[1].life.node];
+            request.idempotency = Some(format!("key{at}"));
+            let call = nodes[0].service.invoker.submit(request).await.expect("it is accepted");
+            nodes[at % 3].service.records.cancel(call).await.expect("it is known");
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let state = world.state();
+        let runs = state.checks.executions.iter().find(|e| e.ended.is_none());
+        assert!(runs.is_none(), "it was cancelled, and runs: {runs:?}");
+    });
+}

@@ -1,0 +1,219 @@
+//! What a simulated node gives its calls instead of QUIC, Raft and WebAssembly.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use tokio::sync::watch;
+
+use super::functions;
+use super::guests::{self, GuestProgram};
+use super::life::NodeLife;
+use super::locks;
+use super::network::CallPacketBody;
+use super::world::{CallFault, CallSimWorld};
+use crate::calls::ports::{CallPorts, CallTransport, FunctionRegistry, InstanceHost};
+use crate::clock;
+use crate::config::CallOptions;
+use crate::id::{CallId, FunctionKey, Incarnation, Name, NodeId};
+use crate::instance::FunctionJob;
+use crate::instance::network::NetworkPolicy;
+use crate::net::{PeerTable, RequestError, SendError};
+use crate::scheduler::Scheduler;
+use crate::wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
+use crate::wire::function::FunctionEntry;
+
+struct SimPorts {
+    world: Arc<CallSimWorld>,
+    life: Arc<NodeLife>,
+    peers: watch::Receiver<Arc<PeerTable>>,
+}
+
+/// The ports of one life of a node.
+pub fn of(
+    world: &Arc<CallSimWorld>,
+    life: &Arc<NodeLife>,
+    table: &watch::Sender<Arc<PeerTable>>,
+    scheduler: Scheduler,
+) -> CallPorts {
+    let node = SimPorts { world: world.clone(), life: life.clone(), peers: table.subscribe() };
+    let node = Arc::new(node);
+    let (spawner, drawer) = (life.clone(), world.clone());
+    CallPorts {
+        me: life.node,
+        incarnation: life.incarnation,
+        options: CallOptions { record_age: Duration::from_secs(90), ..CallOptions::default() },
+        scheduler,
+        net: node.clone(),
+        registry: node.clone(),
+        instances: node,
+        state: None,
+        files: None,
+        spans: None,
+        spawner: Box::new(move |task| spawner.spawn(task)),
+        // Spread, as random ones are, but the same in each run.
+        random: Box::new(move || {
+            u128::from(drawer.number()).wrapping_mul(0x9E37_79B9_7F4A_7C15_F39C)
+        }),
+    }
+}
+
+impl SimPorts {
+    async fn answer(
+        &self,
+        to: NodeId,
+        what: impl FnOnce(u64) -> CallPacketBody,
+        deadline: Instant,
+    ) -> Result<Option<(CallReply, Bytes)>, RequestError> {
+        let number = self.world.number();
+        let down = || SendError::Down(to, "simulated".to_owned());
+        let link = self.world.send(&self.life, to, what(number)).ok_or_else(down)?;
+        let answer = self.world.ask(&self.life, number, link);
+        match tokio::time::timeout_at(clock::at(deadline), answer).await {
+            Ok(Ok(answer)) => Ok(answer),
+            Ok(Err(_)) => Err(RequestError::Lost(to)),
+            Err(_) => Err(RequestError::TimedOut(to)),
+        }
+    }
+}
+
+impl CallTransport for SimPorts {
+    fn peers(&self) -> watch::Receiver<Arc<PeerTable>> {
+        self.peers.clone()
+    }
+
+    fn send(&self, to: NodeId, message: &CallMessage, body: Bytes) -> Result<(), SendError> {
+        let sent = self.world.send(&self.life, to, CallPacketBody::Message(message.clone(), body));
+        sent.map(drop).ok_or_else(|| SendError::Down(to, "simulated".to_owned()))
+    }
+
+    fn request(
+        &self,
+        to: NodeId,
+        request: CallRequest,
+        body: Bytes,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<(CallReply, Bytes), RequestError>> {
+        Box::pin(async move {
+            let answer = self
+                .answer(to, |number| CallPacketBody::Ask(number, request, body), deadline)
+                .await?;
+            answer.ok_or(RequestError::Lost(to))
+        })
+    }
+
+    fn fetch(
+        &self,
+        from: NodeId,
+        head: CallBulk,
+        len: u64,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Bytes, String>> {
+        Box::pin(async move {
+            let answer =
+                self.answer(from, |number| CallPacketBody::Fetch(number, head), deadline).await;
+            if matches!(head, CallBulk::Input(..)) && self.world.breaks_stream() {
+                return Err("simulated".to_owned());
+            }
+            let bytes = answer.map_err(|error| error.to_string())?;
+            let bytes = bytes.ok_or("that node has them no more")?.1;
+            (bytes.len() as u64 == len).then_some(bytes).ok_or_else(|| "other bytes".to_owned())
+        })
+    }
+}
+
+impl FunctionRegistry for SimPorts {
+    fn function(&self, key: &FunctionKey) -> Option<Arc<FunctionEntry>> {
+        functions::entry(key)
+    }
+
+    fn session_is_live(&self) -> bool {
+        let lasts = self.world.setup.plant == Some(CallFault::SessionsLast);
+        lasts || self.world.state().sessions.is_live(&self.life)
+    }
+
+    fn sessions(&self) -> BTreeMap<NodeId, Incarnation> {
+        self.world.state().sessions.known(self.life.node)
+    }
+
+    fn keepers(&self) -> BTreeSet<NodeId> {
+        self.sessions().into_keys().collect()
+    }
+
+    fn running_quota(&self, user: &Name) -> u32 {
+        self.world.quota(user)
+    }
+
+    fn awaits(&self, call: CallId, children: Vec<CallId>) {
+        let party = locks::party(&self.world, &self.life, call);
+        self.world.state().locks.awaits(party, children);
+    }
+
+    fn resumes(&self, call: CallId) {
+        let locks = &mut self.world.state().locks;
+        locks.parties_of(&self.life, call).into_iter().for_each(|it| locks.awaits(it, Vec::new()));
+    }
+
+    fn end_locks(&self, call: CallId) -> Option<BoxFuture<'static, ()>> {
+        let world = self.world.clone();
+        let parties = world.state().locks.parties_of(&self.life, call);
+        if parties.is_empty() || world.setup.plant == Some(CallFault::LocksStay) {
+            return None;
+        }
+        Some(Box::pin(async move {
+            tokio::time::sleep(locks::COMMIT).await;
+            world.state().locks.end(|party| parties.contains(party));
+        }))
+    }
+
+    fn network(&self, _: &Name) -> NetworkPolicy {
+        NetworkPolicy::default()
+    }
+
+    fn user_since(&self, _: &Name) -> u64 {
+        0
+    }
+
+    fn own_session(&self) -> Option<u64> {
+        self.session_is_live().then(|| self.world.state().sessions.opened(self.life.node))
+    }
+
+    fn session_of(&self, node: NodeId) -> Option<u64> {
+        self.world.state().sessions.heard_of(self.life.node, node)
+    }
+
+    fn session_is_over(&self, node: NodeId, opened: u64) -> bool {
+        self.world.state().sessions.is_over(self.life.node, node, opened)
+    }
+}
+
+impl InstanceHost for SimPorts {
+    fn capacity(&self) -> usize {
+        self.world.size.1
+    }
+
+    fn run(&self, job: FunctionJob) {
+        let world = self.world.clone();
+        let life = self.life.clone();
+        // Looked up now: a newer attempt may be in its place when its task begins.
+        let node = world.state().nodes.get(&life.node).cloned();
+        let live = node.and_then(|node| node.service.calls.live(job.call.call));
+        let root = live.as_ref().map(|live| live.spec.tree.root);
+        self.life.spawn(Box::pin(async move {
+            let execution = world.begins(&life, &job, live);
+            let program = GuestProgram::from_input(&job.call.input);
+            // Calls that wait for a lock would keep the few instances of `narrow` from its holder.
+            let locks = program.seed.is_multiple_of(4) && job.call.key.name.as_str() != "narrow";
+            let lock =
+                root.filter(|_| locks).map(|root| locks::lock(&world, &life, job.call.call, root));
+            let outcome = guests::run(program, job.control, job.host, execution, lock).await;
+            world.ends(execution, &outcome);
+            if world.setup.plant == Some(CallFault::EndsUntold) && execution % 64 == 63 {
+                return;
+            }
+            (job.done)(outcome);
+        }));
+    }
+}

@@ -1,0 +1,155 @@
+//! An accepted call on its home, from its row to the end of that row. One task sees to all of it, and
+//! gives up only when the home's session is over: then another node answers for the call.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::oneshot;
+
+use super::Records;
+use super::ledger::{LedgerError, RowEnd, deadline_for};
+use super::retries::{self, NextTry};
+use super::root::{RootCall, RunningRoot};
+use crate::backoff::Backoff;
+use crate::calls::accounts::{AdmissionGuard, CallPermit};
+use crate::calls::completion::{CallEnd, CallPayload};
+use crate::clock;
+use crate::errno::{CallError, Errno};
+use crate::id::Attempt;
+use crate::instance::EndReason;
+use crate::wire::calls::PayloadKind;
+use crate::wire::records::{CallRow, RowAnswer, RowOp};
+
+/// The pause before a row's owner is asked again: the first, and the longest.
+const AGAIN: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
+
+/// What a request came to: `None` when it made the call, or the row of an earlier one.
+pub(super) type Acceptance = Result<Option<CallRow>, LedgerError>;
+
+/// A call with the right to begin. That comes before its row.
+pub(super) struct AdmittedCall {
+    pub records: Arc<Records>,
+    pub root: Arc<RootCall>,
+    pub permit: Option<CallPermit>,
+    pub entering: AdmissionGuard,
+    /// Whether it can be run a second time at all.
+    pub repeatable: bool,
+}
+
+impl AdmittedCall {
+    /// Writes the row of a new call, tells the client, and runs the call.
+    pub async fn accept(self, order: Bytes, client: oneshot::Sender<Acceptance>) {
+        let add = || self.records.rows.add(&self.root.row, &order);
+        let first = add().await;
+        let mut client = Some(client);
+        if first != Ok(None) {
+            let is_unsure = matches!(first, Err(LedgerError::Unavailable(_)));
+            tell(client.take(), first);
+            // It may be accepted all the same, and repeats of the request may have been told so.
+            if !is_unsure || persist(&self.records, &self.root.row, add).await != Some(Ok(None)) {
+                return;
+            }
+        }
+        drop(order);
+        let running = self.begin();
+        tell(client, Ok(None));
+        running.await;
+    }
+
+    /// Makes this node the home of a call that has a row, in the next term, and starts it.
+    pub async fn take(self) {
+        let row = &self.root.row;
+        let CallRow { home, session, tries, .. } = *row;
+        let op = RowOp::Take { term: row.term - 1, home, session, tries };
+        let taken = persist(&self.records, row, || self.records.rows.change(row, op.clone())).await;
+        if let Some(Ok(RowAnswer::Done(_))) = taken {
+            self.records.calls.node.clone().spawn(self.begin());
+        }
+    }
+
+    /// Makes the call. The future sees it to its end.
+    fn begin(self) -> impl Future<Output = ()> {
+        let Self { records, root, permit, entering, repeatable } = self;
+        let running = RunningRoot::begin(records, root, permit);
+        drop(entering);
+        async move {
+            let end = running.end().await;
+            // Boxed, so that a call is small while it waits.
+            running.settle(Box::pin(conclude(&running, &end, repeatable)).await);
+        }
+    }
+}
+
+fn tell(client: Option<oneshot::Sender<Acceptance>>, answer: Acceptance) {
+    if let Some(client) = client {
+        // The call goes on when the client has left.
+        let _ = client.send(answer);
+    }
+}
+
+/// Writes what follows on the end of a try. Returns the call's end if it was this node's to tell.
+async fn conclude(running: &RunningRoot, end: &CallEnd, repeatable: bool) -> Option<Arc<CallEnd>> {
+    let RunningRoot { records, root, .. } = running;
+    let RootCall { spec, row, .. } = &**root;
+    let (mut end, [output, log]) = fetched(running, end).await;
+    // The launcher of a job makes further tries itself.
+    let epoch = spec.role.job().map_or(0, |job| job.record().epoch);
+    let tries = end.attempt.max(Attempt(epoch)).tries();
+    let next = retries::after(&end, tries, spec.entry.options.retries, &spec.entry.settings);
+    if let Some(NextTry { pause_ms, tries }) = next.filter(|_| repeatable && !root.is_cancelled()) {
+        let op = RowOp::Again { term: row.term, due_ms: clock::now_ms() + pause_ms, tries };
+        let answer = persist(records, row, || records.rows.change(row, op.clone())).await;
+        running.settle(None);
+        if let (Some(Ok(RowAnswer::Done(waits))), true) = (answer, root.is_cancelled()) {
+            persist(records, row, || records.rows.fail(&waits, EndReason::Cancelled.error())).await;
+            records.calls.cancel_tree(row.call);
+        }
+        return None;
+    }
+    let mut written = RowEnd::new(root.ended(&records.calls, &end), &output, &log);
+    let mut answer = persist(records, row, || records.rows.end(row, &written)).await?;
+    if let Err(LedgerError::Full(why)) = answer {
+        // An end without bytes always has room.
+        end = end.replaced_by(CallError::new(Errno::Quota, why));
+        written = RowEnd::new(root.ended(&records.calls, &end), &Bytes::new(), &Bytes::new());
+        answer = persist(records, row, || records.rows.end(row, &written)).await?;
+    }
+    // A row is missing when its user was removed.
+    matches!(answer, Ok(RowAnswer::Done(_) | RowAnswer::Missing)).then(|| Arc::new(end))
+}
+
+/// The output and log of a call, and its end: a lost call's, if the output cannot be had.
+async fn fetched(running: &RunningRoot, end: &CallEnd) -> (CallEnd, [Bytes; 2]) {
+    let fetch = |kind| {
+        let payload = end.payload(kind);
+        let until = deadline_for(payload.to_wire().0.len());
+        running.records.calls.payloads.get(running.root.spec.call, kind, payload, until)
+    };
+    let log = fetch(PayloadKind::Log).await.unwrap_or_default();
+    match fetch(PayloadKind::Output).await {
+        Ok(bytes) => {
+            (CallEnd { output: CallPayload::Here(bytes.clone()), ..end.clone() }, [bytes, log])
+        }
+        Err(error) => (end.clone().replaced_by(error), [Bytes::new(), log]),
+    }
+}
+
+/// Repeats a request until the owner answers; `None` when the row's session ends first.
+async fn persist<T, F: Future<Output = Result<T, LedgerError>>>(
+    records: &Records,
+    row: &CallRow,
+    ask: impl Fn() -> F,
+) -> Option<Result<T, LedgerError>> {
+    let mut backoff = Backoff::new(AGAIN.0, AGAIN.1);
+    while records.has_home(row) {
+        match ask().await {
+            Err(LedgerError::Unavailable(why)) => {
+                tracing::debug!(call = %row.call, why, "the row of a call is not written yet");
+            }
+            answer => return Some(answer),
+        }
+        tokio::time::sleep(backoff.pause()).await;
+    }
+    None
+}

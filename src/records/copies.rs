@@ -1,0 +1,100 @@
+//! The records of plain calls: in the memory of their home, and of the nodes that their id names.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::stored::StoredRecord;
+use super::table::{RecordLimits, RecordTable};
+use crate::calls::metrics::RECORDS;
+use crate::calls::ports::CallPorts;
+use crate::id::{CallId, Name, NodeId};
+use crate::wire::calls::CallMessage;
+use crate::wire::records::{CallRow, ListRows};
+use crate::{clock, rendezvous};
+
+/// How many nodes keep a record, beside the home.
+const COPIES: usize = 2;
+/// A node that connects again is sent the records younger than this, at most so many.
+const MISSED: Duration = Duration::from_secs(30);
+const MOST_MISSED: usize = 10_000;
+
+/// The records in this node's memory.
+pub struct RecordCopies {
+    node: Arc<CallPorts>,
+    table: Mutex<RecordTable>,
+}
+
+impl RecordCopies {
+    pub(super) fn new(node: Arc<CallPorts>) -> Self {
+        let options = &node.options;
+        let bytes = options.record_bytes / 2;
+        let limits = RecordLimits { age: options.record_age, count: options.records, bytes };
+        Self { node, table: Mutex::new(RecordTable::new(limits)) }
+    }
+
+    /// Keeps a record here.
+    pub fn keep(&self, stored: StoredRecord) {
+        self.table.lock().keep(stored, clock::now());
+    }
+
+    /// A node has connected again: sends it the records that it should keep and may have missed.
+    pub fn resend(&self, node: NodeId) {
+        let recent = self.table.lock().since(clock::now().checked_sub(MISSED), MOST_MISSED);
+        for stored in recent.iter().filter(|stored| stored.record.home == self.node.me) {
+            if self.keepers(stored.record.call).contains(&node) {
+                self.send(node, stored);
+            }
+        }
+    }
+
+    /// Forgets old records, and sets the gauge.
+    pub fn housekeeping(&self) {
+        let mut table = self.table.lock();
+        table.trim(clock::now());
+        metrics::gauge!(RECORDS).set(table.len() as f64);
+    }
+
+    /// Sends a record of this node's call to its keepers, and keeps it here: a client that has heard
+    /// of the end may ask before the others have it.
+    pub(super) fn publish(&self, stored: StoredRecord) {
+        let keepers = self.keepers(stored.record.call).into_iter();
+        keepers.filter(|node| *node != self.node.me).for_each(|node| self.send(node, &stored));
+        self.keep(stored);
+    }
+
+    pub(super) fn get(&self, call: CallId) -> Option<StoredRecord> {
+        self.table.lock().get(call).cloned()
+    }
+
+    /// The newest records that a list asks for. Only those are copied: there may be 100,000.
+    pub(super) fn list(&self, list: &ListRows) -> Vec<CallRow> {
+        let table = self.table.lock();
+        let mut fitting: Vec<_> = table.iter().filter(|stored| stored.fits(list)).collect();
+        let most = list.most as usize;
+        if fitting.len() > most {
+            fitting.select_nth_unstable_by_key(most, |stored| std::cmp::Reverse(stored.position()));
+        }
+        fitting.into_iter().take(most).map(StoredRecord::to_row).collect()
+    }
+
+    pub(super) fn forget_user(&self, user: &Name) {
+        self.table.lock().forget_user(user.as_str());
+    }
+
+    /// The nodes that keep a call's record: the first with a live session, by rendezvous hashing.
+    pub(super) fn keepers(&self, call: CallId) -> Vec<NodeId> {
+        let weight = |node| rendezvous::call_weight(call, node);
+        let mut nodes = rendezvous::ranked(self.node.registry.keepers(), weight);
+        nodes.truncate(COPIES);
+        nodes
+    }
+
+    fn send(&self, node: NodeId, stored: &StoredRecord) {
+        let message = CallMessage::Keep(Box::new(stored.record.clone()));
+        if let Err(error) = self.node.net.send(node, &message, stored.body()) {
+            tracing::debug!(%error, "a record could not be sent to a node that keeps it");
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! Makes root calls for clients.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::oneshot;
+
+use super::Records;
+use super::accepted::AdmittedCall;
+use super::follow::StreamedCall;
+use super::ledger::FIRST_TERM;
+use super::request::{FinishedCall, InvokeRequest};
+use super::root::{RootCall, RunningRoot};
+use super::row_bytes::CallOrder;
+use crate::calls::completion::CallEnd;
+use crate::calls::ports::no_session;
+use crate::calls::spec::CallSpec;
+use crate::clock;
+use crate::errno::{CallError, Errno};
+use crate::id::CallId;
+use crate::instance::EndReason;
+use crate::wire::calls::PayloadKind;
+use crate::wire::records::{CallRow, RowPhase};
+
+/// How much longer than the call itself its end may take to be recorded and read.
+const RECORDED: Duration = Duration::from_secs(5);
+
+/// Makes root calls, with this node as their home.
+pub struct Invoker {
+    pub(super) records: Arc<Records>,
+    /// The time of the last request. With the home it names a request, so none is given twice.
+    requested_us: AtomicU64,
+}
+
+/// A plain call while its client waits. When this is dropped before the call's end, a task takes
+/// over to keep its record.
+struct AwaitedRoot {
+    running: Arc<RunningRoot>,
+    /// Whether being dropped means that the client has left.
+    cancels: bool,
+}
+
+impl Drop for AwaitedRoot {
+    fn drop(&mut self) {
+        if self.running.root.settled.initialized() {
+            return;
+        }
+        let calls = &self.running.records.calls;
+        let running = self.running.clone();
+        if self.cancels {
+            calls.cancel_tree(running.root.spec.call);
+        }
+        calls.node.spawn(async move { drop(running.remember().await) });
+    }
+}
+
+impl Invoker {
+    /// Makes calls whose records are these.
+    pub fn new(records: Arc<Records>) -> Arc<Self> {
+        Arc::new(Self { records, requested_us: AtomicU64::new(0) })
+    }
+
+    /// Makes a call and waits for its end. Dropping the future cancels it, unless it has a key.
+    /// `Err` when the call was not taken (no such function, no room, no quorum).
+    pub async fn invoke(&self, request: InvokeRequest) -> Result<FinishedCall, CallError> {
+        if request.idempotency.is_some() {
+            return Box::pin(self.invoke_keyed(request)).await;
+        }
+        let awaited = self.begin_plain(request).await?;
+        let end = awaited.running.remember().await;
+        self.finished(&awaited.running.root.spec, &end).await
+    }
+
+    /// Makes a plain call whose log is read while it runs.
+    pub async fn stream(&self, request: InvokeRequest) -> Result<StreamedCall, CallError> {
+        let mut awaited = self.begin_plain(request).await?;
+        awaited.cancels = false;
+        let root = awaited.running.root.clone();
+        self.records.copies.publish(root.record(&self.records.calls).into());
+        Ok(StreamedCall::new(self.records.clone(), root))
+    }
+
+    /// Makes a call, and returns once it is accepted: its row is on the disks of a majority.
+    pub async fn submit(&self, request: InvokeRequest) -> Result<CallId, CallError> {
+        Ok(self.accept(request).await?.0.spec.call)
+    }
+
+    /// Accepts a call that begins at this time, in milliseconds since 1970.
+    pub async fn submit_at(
+        &self,
+        request: InvokeRequest,
+        due_ms: u64,
+    ) -> Result<CallId, CallError> {
+        let input = request.input.clone();
+        let (row, order) = self.waiting_row(request, due_ms)?;
+        let known = self.records.rows.add(&row, &order.encode(&input)).await?;
+        same_function(known.as_ref(), &row).map(|()| row.call)
+    }
+
+    /// Runs a call again that failed, as a new one.
+    pub async fn retry(&self, call: CallId) -> Result<CallId, CallError> {
+        let (code, detail) = match self.records.rows.get(call).await? {
+            Some((row, _)) if row.phase == RowPhase::Failed && row.order > 0 => {
+                let (order, input) = self.records.rows.order(&row).await?;
+                if order.is_repeatable() {
+                    return self.submit(order.request(&row, input)?).await;
+                }
+                (Errno::Inval, "the stdin of this job was not kept: start it with `faasm mpirun`")
+            }
+            Some((row, _)) if row.is_over() => (
+                Errno::Inval,
+                "the call did well: only those that failed are kept with their input",
+            ),
+            Some(_) => (Errno::Again, "the call has not ended; wait for it"),
+            None => (
+                Errno::NoEnt,
+                "there is no record of it: only calls made with async, a key or a schedule can be \
+                 run again",
+            ),
+        };
+        Err(CallError::new(code, detail))
+    }
+
+    async fn begin_plain(&self, request: InvokeRequest) -> Result<AwaitedRoot, CallError> {
+        let calls = &self.records.calls;
+        let _entering = calls.accounts.enter()?;
+        let spec = request.into_spec(&self.records, None, 0)?;
+        let permit = calls.accounts.permit(&spec)?;
+        let row = self.row_of(&spec)?;
+        let mut running =
+            RunningRoot::begin(self.records.clone(), RootCall::new(spec, row), permit);
+        let taken = running.pending.taken();
+        let awaited = AwaitedRoot { running: Arc::new(running), cancels: true };
+        taken.await.inspect_err(|_| awaited.running.settle(None))?;
+        Ok(awaited)
+    }
+
+    /// Waits for the end of the call with this key, whichever request made it.
+    async fn invoke_keyed(&self, request: InvokeRequest) -> Result<FinishedCall, CallError> {
+        let (root, is_new) = self.accept(request).await?;
+        let call = root.spec.call;
+        let deadline = root.spec.tree.deadline;
+        let until = clock::at(deadline + RECORDED);
+        if is_new && let Ok(Some(end)) = tokio::time::timeout_at(until, root.settled.wait()).await {
+            return self.finished(&root.spec, end).await;
+        }
+        // With its input, and the place of a job in its queue.
+        drop(root);
+        let stored = self.records.wait_stored(call, clock::left(deadline)).await?;
+        let Some(result) = stored.record.result.clone() else {
+            return Err(CallError::new(Errno::TimedOut, "the call with this key still runs"));
+        };
+        let output = match result {
+            Ok(_) => self.records.payload(&stored, PayloadKind::Output).await?,
+            Err(_) => Bytes::new(),
+        };
+        let node = stored.record.node.unwrap_or(stored.record.home);
+        Ok(FinishedCall { call, node, result, output })
+    }
+
+    async fn finished(&self, spec: &CallSpec, end: &CallEnd) -> Result<FinishedCall, CallError> {
+        let call = spec.call;
+        let until = spec.tree.deadline.max(clock::now() + RECORDED / 2);
+        let output = self.records.calls.payloads.get(call, PayloadKind::Output, &end.output, until);
+        let len = end.output.to_wire().0.len();
+        let output = self.records.for_client(&spec.key.user, call, len, output).await?;
+        Ok(FinishedCall { call, node: end.node, result: end.result.clone(), output })
+    }
+
+    /// Accepts a call; `false` when an earlier request did. It goes on when the client leaves.
+    async fn accept(&self, request: InvokeRequest) -> Result<(Arc<RootCall>, bool), CallError> {
+        let job = request.job.clone();
+        let admitted = self.admit(request, None)?;
+        let root = admitted.root.clone();
+        let order = CallOrder::of(&root.spec, job).encode(&root.spec.input);
+        let (client, answer) = oneshot::channel();
+        self.records.calls.node.spawn(admitted.accept(order, client));
+        let known = answer.await.map_err(|_| EndReason::Stopping.error())??;
+        same_function(known.as_ref(), &root.row).map(|()| (root, known.is_none()))
+    }
+
+    /// The right to begin an accepted call: a new one, or the next term of one that has a row.
+    pub(super) fn admit(
+        &self,
+        request: InvokeRequest,
+        next: Option<&CallRow>,
+    ) -> Result<AdmittedCall, CallError> {
+        let records = self.records.clone();
+        let accounts = &records.calls.accounts;
+        let entering = accounts.enter()?;
+        let repeatable = request.job.as_ref().is_none_or(|job| !job.stdin);
+        let term = next.map_or(FIRST_TERM, |row| row.term);
+        let spec = request.into_spec(&records, next.map(|row| row.call), term)?;
+        accounts.check_queue(&spec.user)?;
+        let permit = accounts.permit(&spec)?;
+        let mut row = self.row_of(&spec)?;
+        if let Some(next) = next {
+            row.requested_us = next.requested_us;
+            row.tries = next.tries;
+        }
+        Ok(AdmittedCall { records, root: RootCall::new(spec, row), permit, entering, repeatable })
+    }
+
+    /// The row and order of a call that is nobody's until it is due.
+    pub(super) fn waiting_row(
+        &self,
+        request: InvokeRequest,
+        due_ms: u64,
+    ) -> Result<(CallRow, CallOrder), CallError> {
+        let _entering = self.records.calls.accounts.enter()?;
+        let job = request.job.clone();
+        let spec = request.into_spec(&self.records, None, FIRST_TERM)?;
+        let row = CallRow { phase: RowPhase::Waiting, session: 0, due_ms, ..self.row_of(&spec)? };
+        Ok((row, CallOrder::of(&spec, job)))
+    }
+
+    fn row_of(&self, spec: &CallSpec) -> Result<CallRow, CallError> {
+        let now = clock::now_us();
+        let next = |last: u64| now.max(last.saturating_add(1));
+        let last = self.requested_us.update(Ordering::AcqRel, Ordering::Acquire, next);
+        Ok(CallRow {
+            call: spec.call,
+            user: spec.key.user.to_string(),
+            name: spec.key.name.to_string(),
+            schedule: String::new(),
+            requested_us: next(last),
+            phase: RowPhase::Running,
+            term: spec.tree.term,
+            tries: 0,
+            home: spec.tree.home,
+            session: self.records.calls.node.registry.own_session().ok_or_else(no_session)?,
+            due_ms: 0,
+            ended_ms: 0,
+            keep_ms: spec.entry.settings.keep_ms(),
+            code: 0,
+            node: spec.tree.home,
+            order: 0,
+            end: 0,
+        })
+    }
+}
+
+/// Refuses a key that was used for another function: that is a mistake, not a repeated request.
+fn same_function(known: Option<&CallRow>, new: &CallRow) -> Result<(), CallError> {
+    let Some(known) = known.filter(|known| known.name != new.name) else { return Ok(()) };
+    let detail = format!(
+        "this Idempotency-Key was used for a call of {}: take another for {}",
+        known.name, new.name
+    );
+    Err(CallError::new(Errno::Exist, detail))
+}

@@ -1,0 +1,209 @@
+//! The rows of accepted calls, as a client of their owners sees them. Long bytes go piece by piece.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+
+use super::row_bytes::{CallOrder, encode_end};
+use super::stored::{StoredRecord, code_of};
+use crate::calls::ports::ASK_TIME;
+use crate::clock;
+use crate::errno::{CallError, Errno};
+use crate::id::{CallId, Name, NodeId};
+use crate::wire::calls::{CallPhase, CallRecord};
+use crate::wire::records::{
+    CallRow, ListRows, MAX_ROW_PIECE, RowAnswer, RowOp, RowPhase, RowRequest,
+};
+
+/// The term of a call's first home.
+pub(super) const FIRST_TERM: u32 = 1;
+/// Slowest rate at which the bytes of a call are expected to travel, in bytes a second.
+const SLOWEST: u64 = 4 << 20;
+
+/// Why the ledger did not answer.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum LedgerError {
+    /// No majority, or no time. A change may have been made, or may still be.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The user's quota, or the disks, have no room.
+    #[error("{0}")]
+    Full(String),
+}
+
+impl From<LedgerError> for CallError {
+    fn from(error: LedgerError) -> Self {
+        match error {
+            LedgerError::Unavailable(why) => {
+                let detail = format!("the record of the call cannot be reached: {why}; try again");
+                Self::new(Errno::Unavailable, detail)
+            }
+            LedgerError::Full(why) => Self::new(Errno::Quota, why),
+        }
+    }
+}
+
+/// The rows of all accepted calls.
+pub trait CallLedger: Send + Sync {
+    /// Asks the owner of a row, with the bytes beside the request; repeats that until the deadline.
+    fn ask(
+        &self,
+        request: RowRequest,
+        body: Bytes,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<(RowAnswer, Bytes), LedgerError>>;
+
+    /// Rows that this node owns and nobody answers for, at most so many: their home's session is over, or
+    /// they are due.
+    fn deserted(&self, most: usize) -> BoxFuture<'_, Vec<CallRow>>;
+
+    /// Lists rows of all owners that answer, the newest first.
+    fn list(&self, list: ListRows, deadline: Instant) -> BoxFuture<'_, Vec<CallRow>>;
+
+    /// Forgets the rows that this node owns of a user's requests before a time, in microseconds.
+    fn forget_user(&self, user: &Name, before_us: u64);
+}
+
+/// The deadline of an operation on so many bytes.
+pub(super) fn deadline_for(bytes: u64) -> Instant {
+    clock::now() + ASK_TIME + Duration::from_millis(bytes.saturating_mul(1000) / SLOWEST)
+}
+
+/// An end as it is written. Every repeat writes the same, so that the owner knows it for one.
+pub(super) struct RowEnd {
+    bytes: Bytes,
+    ended_ms: u64,
+    code: i32,
+    node: NodeId,
+}
+
+impl RowEnd {
+    /// The end that a record tells, with the call's output and log.
+    pub fn new(record: CallRecord, output: &Bytes, log: &Bytes) -> Self {
+        Self {
+            ended_ms: clock::now_ms(),
+            code: record.result.as_ref().map_or(0, code_of),
+            node: record.node.unwrap_or(record.home),
+            bytes: encode_end(record, output, log),
+        }
+    }
+}
+
+/// Whole operations on rows. Each may be repeated.
+pub(super) struct RowClient(pub Arc<dyn CallLedger>);
+
+impl RowClient {
+    /// A row with the first bytes of its end; `None` unless the call was accepted.
+    pub async fn get(&self, call: CallId) -> Result<Option<(CallRow, Bytes)>, LedgerError> {
+        let request = RowRequest { call, user: String::new(), op: RowOp::Get };
+        Ok(match self.0.ask(request, Bytes::new(), deadline_for(0)).await? {
+            (RowAnswer::Done(row), end) if row.phase != RowPhase::Preparing => Some((row, end)),
+            _ => None,
+        })
+    }
+
+    /// Changes a row.
+    pub async fn change(&self, row: &CallRow, op: RowOp) -> Result<RowAnswer, LedgerError> {
+        self.write(row, op, Bytes::new(), deadline_for(0)).await
+    }
+
+    /// Adds a row with its order. Returns the row of an earlier request, if there is one.
+    pub async fn add(&self, row: &CallRow, order: &Bytes) -> Result<Option<CallRow>, LedgerError> {
+        let until = deadline_for(order.len() as u64);
+        let term = row.term;
+        let mut new = Box::new(row.clone());
+        if order.len() > MAX_ROW_PIECE {
+            new.phase = RowPhase::Preparing;
+        }
+        let mut answer = self.write(row, RowOp::Accept(new), piece(order, 0), until).await;
+        while let Ok(RowAnswer::Done(CallRow { phase: RowPhase::Preparing, order: from, .. })) =
+            answer
+        {
+            let next = piece(order, from as usize);
+            let op =
+                if next.is_empty() { RowOp::Prepared { term } } else { RowOp::More { term, from } };
+            answer = self.write(row, op, next, until).await;
+            if let Err(LedgerError::Full(_)) = answer {
+                self.change(row, RowOp::Withdraw { term }).await?;
+            }
+        }
+        match answer? {
+            RowAnswer::Done(_) => Ok(None),
+            RowAnswer::Other(known) if known.phase != RowPhase::Preparing => Ok(Some(known)),
+            _ => Err(LedgerError::Unavailable("its input has not been written whole".into())),
+        }
+    }
+
+    /// Ends a call in the term of this row.
+    pub async fn end(&self, row: &CallRow, end: &RowEnd) -> Result<RowAnswer, LedgerError> {
+        let RowEnd { ref bytes, ended_ms, code, node } = *end;
+        let until = deadline_for(bytes.len() as u64);
+        let term = row.term;
+        let mut from = 0;
+        while bytes.len() - from > MAX_ROW_PIECE {
+            let op = RowOp::More { term, from: from as u64 };
+            match self.write(row, op, piece(bytes, from), until).await? {
+                RowAnswer::Done(_) => from += MAX_ROW_PIECE,
+                answer => return Ok(answer),
+            }
+        }
+        let op = RowOp::End { term, from: from as u64, ended_ms, code, node };
+        self.write(row, op, piece(bytes, from), until).await
+    }
+
+    /// Ends a call that nobody answers for. Returns `false` if some node has taken it meanwhile.
+    pub async fn fail(&self, row: &CallRow, error: CallError) -> Result<bool, LedgerError> {
+        let mut record = StoredRecord::of_row(row).record;
+        record.phase = CallPhase::Done;
+        record.result = Some(Err(error));
+        record.node = Some(row.home);
+        record.times.ended_us = clock::now_us();
+        record.times.accepted_us = record.times.ended_us;
+        let answer = self.end(row, &RowEnd::new(record, &Bytes::new(), &Bytes::new())).await?;
+        Ok(!matches!(answer, RowAnswer::Other(row) if !row.is_over()))
+    }
+
+    /// How a call is to be run, and its input.
+    pub async fn order(&self, row: &CallRow) -> Result<(CallOrder, Bytes), CallError> {
+        CallOrder::decode(&self.read(row.call, true, 0, row.order).await?)
+    }
+
+    /// Reads bytes of a call's order, or of its end.
+    pub async fn read(
+        &self,
+        call: CallId,
+        order: bool,
+        from: u64,
+        len: u64,
+    ) -> Result<Bytes, LedgerError> {
+        let until = deadline_for(len);
+        let mut all = Vec::with_capacity(len.min(64 << 20) as usize);
+        while (all.len() as u64) < len {
+            let op = RowOp::Read { order, from: from + all.len() as u64 };
+            let request = RowRequest { call, user: String::new(), op };
+            let (_, piece) = self.0.ask(request, Bytes::new(), until).await?;
+            if piece.is_empty() {
+                return Err(LedgerError::Unavailable("its bytes are not there any more".into()));
+            }
+            all.extend_from_slice(&piece[..piece.len().min(len as usize - all.len())]);
+        }
+        Ok(all.into())
+    }
+
+    async fn write(
+        &self,
+        row: &CallRow,
+        op: RowOp,
+        body: Bytes,
+        until: Instant,
+    ) -> Result<RowAnswer, LedgerError> {
+        let request = RowRequest { call: row.call, user: row.user.clone(), op };
+        Ok(self.0.ask(request, body, until).await?.0)
+    }
+}
+
+fn piece(bytes: &Bytes, from: usize) -> Bytes {
+    bytes.slice(from.min(bytes.len())..bytes.len().min(from.saturating_add(MAX_ROW_PIECE)))
+}

@@ -1,0 +1,141 @@
+//! What a client asks for, and the root call that is made of it.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::Records;
+use crate::calls::accounts::LocalFunction;
+use crate::calls::ports::CallPorts;
+use crate::calls::spec::{CallSpec, TreeSpec};
+use crate::calls::{DEFAULT_DEADLINE, MAX_DEADLINE};
+use crate::clock;
+use crate::errno::{CallError, Errno};
+use crate::id::{CallId, FunctionKey, NodeId};
+use crate::instance::CallDescription;
+use crate::jobs::JobSpec;
+use crate::wire::calls::CallEntry;
+use crate::wire::function::PlacementPolicy;
+
+/// A root call to make.
+#[derive(Debug, Clone)]
+pub struct InvokeRequest {
+    /// The function.
+    pub key: FunctionKey,
+    /// Its input.
+    pub input: Bytes,
+    /// Arguments of `main`.
+    pub args: Vec<String>,
+    /// The tree's deadline, counted from now; `None` for [`DEFAULT_DEADLINE`].
+    pub timeout: Option<Duration>,
+    /// Where to run it; `None` for the function's own policy.
+    pub policy: Option<PlacementPolicy>,
+    /// The only nodes that may run it; empty for all.
+    pub pin: Vec<NodeId>,
+    /// The idempotency key. A second request of the same user with this key gets the first one's
+    /// record.
+    pub idempotency: Option<String>,
+    /// The client's W3C trace id; 0 to have one drawn.
+    pub trace: u128,
+    /// The client's span above the root, from `traceparent`; 0 for none.
+    pub caller_span: u64,
+    /// The ranks, if it is an MPI job.
+    pub job: Option<JobSpec>,
+}
+
+/// A call that ended.
+#[derive(Debug, Clone)]
+pub struct FinishedCall {
+    /// Its id.
+    pub call: CallId,
+    /// The node that ran it.
+    pub node: NodeId,
+    /// The function's own result, or what stopped it.
+    pub result: Result<u8, CallError>,
+    /// Its output.
+    pub output: Bytes,
+}
+
+impl InvokeRequest {
+    /// The call, with this id if it has one already. The term is that of an accepted call, or 0.
+    pub(super) fn into_spec(
+        self,
+        records: &Records,
+        call: Option<CallId>,
+        term: u32,
+    ) -> Result<CallSpec, CallError> {
+        let node = &records.calls.node;
+        let accounts = &records.calls.accounts;
+        let LocalFunction { key, entry, book } = accounts.function(&self.key)?;
+        let call = call.unwrap_or_else(|| match &self.idempotency {
+            None => CallId(node.draw()),
+            Some(name) => keyed_id(key.user.as_str(), node.registry.user_since(&key.user), name),
+        });
+        let tree = TreeSpec {
+            root: call,
+            home: node.me,
+            term,
+            deadline: clock::now() + self.timeout.unwrap_or(DEFAULT_DEADLINE).min(MAX_DEADLINE),
+            depth: 0,
+            trace: if self.trace == 0 { node.draw() } else { self.trace },
+            caller_span: self.caller_span,
+        };
+        let user = accounts.user(&key.user);
+        let Self { args, input, .. } = self;
+        let description = CallDescription { call, key, entry, start: CallEntry::Main, args, input };
+        let mut spec = CallSpec::new(description, book, user, tree);
+        spec.needs.policy = self.policy.unwrap_or(spec.needs.policy);
+        spec.needs.pin = allowed(&spec.needs.pin, self.pin)?;
+        check_pin(node, &spec.needs.pin)?;
+        spec.share = Some(accounts.budget.take(&spec.user, spec.input.len())?);
+        if let Some(job) = self.job {
+            check_pin(node, &job.hosts.iter().map(|host| host.node).collect::<Vec<_>>())?;
+            spec.role = records.jobs.role(&spec, job)?;
+        }
+        Ok(spec)
+    }
+}
+
+fn check_pin(node: &CallPorts, pin: &[NodeId]) -> Result<(), CallError> {
+    if pin.is_empty() {
+        return Ok(());
+    }
+    let connected = node.connected();
+    let sessions = node.registry.sessions();
+    let staying = node.registry.keepers();
+    let drains = |one| sessions.contains_key(one) && !staying.contains(one);
+    if pin.iter().any(|one| (*one == node.me || connected.contains_key(one)) && !drains(one)) {
+        return Ok(());
+    }
+    let named = pin.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
+    let detail = format!("none of the nodes the call is pinned to is up and takes calls: {named}");
+    Err(CallError::new(Errno::Unavailable, detail))
+}
+
+/// The nodes that may run a call: those that both its function and the request allow; empty for
+/// all.
+fn allowed(function: &[NodeId], request: Vec<NodeId>) -> Result<Vec<NodeId>, CallError> {
+    if request.is_empty() {
+        return Ok(function.to_vec());
+    }
+    let both: Vec<_> =
+        request.into_iter().filter(|node| function.is_empty() || function.contains(node)).collect();
+    if !both.is_empty() {
+        return Ok(both);
+    }
+    let only = function.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
+    let detail = format!("the function was uploaded to run on {only} only (`--pin`)");
+    Err(CallError::new(Errno::Inval, detail))
+}
+
+/// The id of a call that a client named by a key. It depends on the user and the key only, so a
+/// repeated request goes to the nodes that keep the first one's record. `since_ms` tells users
+/// apart who had the same name one after the other.
+fn keyed_id(user: &str, since_ms: u64, key: &str) -> CallId {
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(user.as_bytes()).update(b"\0");
+    hasher.update(&since_ms.to_le_bytes()).update(key.as_bytes());
+    let mut id = [0; 16];
+    id.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
+    CallId(u128::from_le_bytes(id))
+}

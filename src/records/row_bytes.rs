@@ -1,0 +1,167 @@
+//! The bytes beside the row of an accepted call: its order, which says how to run it, and its end. They are on disk, so
+//! each begins with the version of its format.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::request::InvokeRequest;
+use super::schedules::ScheduleRule;
+use super::stored::StoredRecord;
+use crate::calls::spec::CallSpec;
+use crate::errno::{CallError, Errno};
+use crate::id::{FunctionKey, NodeId};
+use crate::jobs::JobSpec;
+use crate::wire::calls::{CallRecord, INLINE_MAX, PayloadRef, RecordedBytes};
+use crate::wire::function::PlacementPolicy;
+use crate::wire::records::CallRow;
+use crate::{clock, wire};
+
+/// Version of both formats.
+const FORMAT: u8 = 1;
+/// Before each: the version, and the length of what comes before the bytes.
+const HEAD: usize = 5;
+
+/// How an accepted call is run, beside its input. Fields may be added.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
+#[serde(default)]
+pub struct CallOrder {
+    /// Arguments of `main`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub args: Vec<String>,
+    /// How long its tree may live, in milliseconds from its start.
+    pub timeout_ms: u64,
+    /// Where to run it.
+    pub policy: PlacementPolicy,
+    /// The only nodes that may run it; empty for all.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub pin: Vec<u64>,
+    /// W3C trace id, in hexadecimal digits.
+    pub trace: String,
+    /// The client's span above the root, from `traceparent`; 0 for none.
+    pub caller_span: u64,
+    /// How often it is tried again.
+    pub retries: u32,
+    /// Whether it is an MPI job.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub job: bool,
+    /// The ranks of that job. Without them it cannot be run again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ranks: Option<JobSpec>,
+    /// When calls are made, if it is that of a schedule.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<ScheduleRule>,
+}
+
+impl CallOrder {
+    /// Of a call that is about to begin.
+    pub fn of(spec: &CallSpec, ranks: Option<JobSpec>) -> Self {
+        let left = clock::left(spec.tree.deadline);
+        Self {
+            args: spec.args.clone(),
+            timeout_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX),
+            policy: spec.needs.policy,
+            pin: spec.needs.pin.iter().map(|node| node.0).collect(),
+            trace: format!("{:032x}", spec.tree.trace),
+            caller_span: spec.tree.caller_span,
+            retries: spec.entry.options.retries,
+            job: ranks.is_some(),
+            ranks,
+            schedule: None,
+        }
+    }
+
+    /// Whether it can be run a second time. What comes on the stdin of a job is not kept.
+    pub fn is_repeatable(&self) -> bool {
+        self.ranks.as_ref().map_or(!self.job, |job| !job.stdin)
+    }
+
+    /// The request that made the call of this row.
+    pub fn request(self, row: &CallRow, input: Bytes) -> Result<InvokeRequest, CallError> {
+        Ok(InvokeRequest {
+            key: FunctionKey::new(&row.user, &row.name).map_err(malformed)?,
+            input,
+            args: self.args,
+            timeout: Some(Duration::from_millis(self.timeout_ms)),
+            policy: Some(self.policy),
+            pin: self.pin.into_iter().map(NodeId).collect(),
+            idempotency: None,
+            trace: u128::from_str_radix(&self.trace, 16).unwrap_or(0),
+            caller_span: self.caller_span,
+            job: self.ranks,
+        })
+    }
+
+    /// With the input behind it.
+    pub fn encode(&self, input: &[u8]) -> Bytes {
+        join(&serde_json::to_vec(self).unwrap_or_default(), &[input])
+    }
+
+    /// The order, and the input.
+    pub fn decode(bytes: &Bytes) -> Result<(Self, Bytes), CallError> {
+        let (head, input) = split(bytes)?;
+        let order = serde_json::from_slice(&head);
+        Ok((order.map_err(malformed)?, input))
+    }
+}
+
+/// The end of a call: its record with the bytes that it left. Short ones come first, so that they are read with the
+/// record.
+pub fn encode_end(mut record: CallRecord, output: &Bytes, log: &Bytes) -> Bytes {
+    let is_short = |bytes: &Bytes| bytes.len() <= INLINE_MAX;
+    let short = [output, log].map(|bytes| if is_short(bytes) { bytes.len() as u64 } else { 0 });
+    let mut from: u64 = short.iter().sum();
+    let mut place = |bytes: &Bytes| {
+        let len = bytes.len() as u64;
+        if is_short(bytes) {
+            return PayloadRef::Inline(len);
+        }
+        from += len;
+        PayloadRef::Recorded(RecordedBytes { from: from - len, len })
+    };
+    record.output = place(output);
+    record.log = place(log);
+    let mut parts = [output, log];
+    parts.sort_by_key(|bytes| !is_short(bytes));
+    join(&wire::encode(&record), &[parts[0], parts[1]])
+}
+
+/// Reads a record from the first bytes of a call's end. Longer payloads stay where they are.
+pub fn decode_end(bytes: &Bytes) -> Result<StoredRecord, CallError> {
+    let (head, mut rest) = split(bytes)?;
+    let mut record: CallRecord = wire::decode("record", &head).map_err(malformed)?;
+    for payload in [&mut record.output, &mut record.log] {
+        if let PayloadRef::Recorded(bytes) = payload {
+            bytes.from += (HEAD + head.len()) as u64;
+        }
+    }
+    StoredRecord::read(record, &mut rest).ok_or_else(|| malformed("its bytes are cut off"))
+}
+
+fn join(head: &[u8], parts: &[&[u8]]) -> Bytes {
+    let len: usize = parts.iter().map(|part| part.len()).sum();
+    let mut bytes = Vec::with_capacity(HEAD + head.len() + len);
+    bytes.push(FORMAT);
+    bytes.extend_from_slice(&u32::try_from(head.len()).unwrap_or(u32::MAX).to_le_bytes());
+    bytes.extend_from_slice(head);
+    parts.iter().for_each(|part| bytes.extend_from_slice(part));
+    bytes.into()
+}
+
+fn split(bytes: &Bytes) -> Result<(Bytes, Bytes), CallError> {
+    let cut = || malformed("it is cut off");
+    let [format, a, b, c, d] = *bytes.first_chunk::<HEAD>().ok_or_else(cut)?;
+    if format != FORMAT {
+        return Err(malformed(format!("it has format {format}, and this build reads {FORMAT}")));
+    }
+    let end = HEAD.saturating_add(u32::from_le_bytes([a, b, c, d]) as usize);
+    if end > bytes.len() {
+        return Err(cut());
+    }
+    Ok((bytes.slice(HEAD..end), bytes.slice(end..)))
+}
+
+fn malformed(why: impl std::fmt::Display) -> CallError {
+    CallError::new(Errno::Io, format!("the record of an accepted call cannot be read: {why}"))
+}

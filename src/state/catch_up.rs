@@ -1,0 +1,31 @@
+//! Whether a node that came back has caught up, so that the next one may be restarted.
+
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use crate::clock;
+use crate::consensus::Consensus;
+use crate::wire::shards::ShardEntry;
+
+/// How long a node waits for its copies of the state before it counts as ready without them.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// This node's session, and when it was first seen.
+#[derive(Default)]
+pub struct CatchUpWatch(Mutex<Option<(u64, Instant)>>);
+
+impl CatchUpWatch {
+    /// Whether the copies here have all that others wrote, or had their time to get it.
+    pub fn is_done(&self, consensus: &Consensus) -> bool {
+        let Some(session) = consensus.own_session() else { return false };
+        let mut seen = self.0.lock();
+        seen.take_if(|(opened, _)| *opened != session.opened);
+        let (_, since) = *seen.get_or_insert((session.opened, clock::now()));
+        let me = session.node;
+        let lacks =
+            |shard: &ShardEntry| shard.targets.contains(&me) && !shard.in_sync.contains(&me);
+        clock::now() >= since + PATIENCE
+            || !consensus.shards().iter().any(|(_, shard)| lacks(shard))
+    }
+}
