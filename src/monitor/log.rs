@@ -13,7 +13,7 @@ use super::otlp::OtlpExporter;
 use super::span::{CallSpan, SpanRole};
 use crate::id::Name;
 
-/// Spans in a block: dropping one takes about a microsecond.
+/// Spans in a block: dropping one takes a few microseconds.
 const BLOCK: usize = 64;
 
 /// Spans in the order of their ends.
@@ -26,18 +26,20 @@ pub(super) struct SpanBlock {
 #[derive(Default)]
 struct SpanQueue {
     full: VecDeque<Arc<SpanBlock>>,
-    open: SpanBlock,
+    /// Copied on write, in the rare case that a reader has it.
+    open: Arc<SpanBlock>,
     bytes: usize,
 }
 
 impl SpanQueue {
     fn push(&mut self, span: CallSpan, bytes: usize) {
-        self.open.spans.push(span);
-        self.open.bytes += bytes;
+        let open = Arc::make_mut(&mut self.open);
+        open.spans.push(span);
+        open.bytes += bytes;
         self.bytes += bytes;
         if self.open.spans.len() == BLOCK {
             let next = SpanBlock { spans: Vec::with_capacity(BLOCK), bytes: 0 };
-            self.full.push_back(Arc::new(std::mem::replace(&mut self.open, next)));
+            self.full.push_back(std::mem::replace(&mut self.open, Arc::new(next)));
         }
     }
 
@@ -115,7 +117,7 @@ impl SpanLog {
         let mut blocks = Vec::new();
         for queue in users.flat_map(|(_, queues)| queues) {
             blocks.extend(queue.full.iter().cloned());
-            blocks.push(Arc::new(queue.open.clone()));
+            blocks.push(queue.open.clone());
         }
         blocks
     }

@@ -23,8 +23,9 @@ const CELL: usize = 9;
 const SHADES: [char; 5] = ['·', '░', '▒', '▓', '█'];
 /// How long the log of a running call is read for one frame.
 const LOG_TIME: Duration = Duration::from_secs(1);
-/// The most of a log that is read: the largest that an upload can allow.
-const LOG_BYTES: u64 = 64 << 20;
+/// The most of a log that is read. What a job writes past 16 MiB goes to its fastest reader alone,
+/// which must stay `faasm mpirun`.
+const LOG_BYTES: u64 = 8 << 20;
 /// Its last lines that are shown.
 const LOG_LINES: usize = 1000;
 
@@ -137,7 +138,11 @@ pub fn log(frame: &mut TopFrame, client: &ClusterClient, call: CallId) -> Result
     for line in last.into_iter().rev() {
         frame.line(Plain, &console::strip_ansi_codes(line));
     }
-    let state = if is_whole { "End of" } else { "Following" };
+    let state = match is_whole {
+        true if bytes.len() as u64 == LOG_BYTES => "`faasm logs` prints the rest of",
+        true => "End of",
+        false => "Following",
+    };
     frame.line(Heading, &format!("{state} the log of {call}"));
     Ok(())
 }

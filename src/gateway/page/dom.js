@@ -28,9 +28,10 @@ export function draw(parent, ...children) {
     const id = `${child.tag} ${child.key ?? at}`;
     const node = old.get(id) ?? create(child.tag);
     old.delete(id);
+    if (drawn.get(node)?.child === child) return [node];
     if (child.tag) update(node, child);
-    else if (node.data !== String(child)) node.data = child;
-    drawn.set(node, { id, attributes: child.attributes });
+    else node.data = child;
+    drawn.set(node, { id, child });
     return [node];
   });
   const kept = new Set(nodes);
@@ -51,7 +52,7 @@ function create(tag) {
 }
 
 function update(element, { attributes, children }) {
-  const before = drawn.get(element)?.attributes ?? {};
+  const before = drawn.get(element)?.child.attributes ?? {};
   for (const name of Object.keys({ ...before, ...attributes })) {
     const value = attributes[name];
     if (value === before[name]) continue;

@@ -3,7 +3,6 @@
 
 import { h } from './dom.js';
 import { byName, count, duration, percent, sum } from './format.js';
-import { spanName } from './timeline.js';
 import { arrowKeys, button, card, chartItem, nodeHue } from './widgets.js';
 
 /** Narrower frames are not drawn: a share of the whole width. */
@@ -21,7 +20,10 @@ function ownTime({ start, end, children }) {
 }
 
 function framesOf(spans) {
-  const groups = Map.groupBy(spans, (span) => `${spanName(span)} on ${span.node}`);
+  const groups = Map.groupBy(
+    spans,
+    (span) => `${span.rank === undefined ? span.function : 'ranks'} on ${span.node}`,
+  );
   return [...groups.keys()].sort(byName).map((name) => {
     const calls = groups.get(name);
     const own = sum(calls, ownTime);

@@ -2,10 +2,13 @@
 
 import { download, path, request } from './api.js';
 import { h } from './dom.js';
+import { size } from './format.js';
 import { badge, button, card, empty } from './widgets.js';
 
 /** Characters at the end of a log that are shown: browsers are slow to lay out more. */
 const TAIL = 100_000;
+/** What a job writes past 16 MiB goes to its fastest reader alone, which must stay `faasm mpirun`. */
+const MOST_BYTES = 8 << 20;
 /** How long text gathers before it is drawn, and the pause before a broken stream is opened again. */
 const GATHER_MS = 150;
 const RETRY_MS = 2000;
@@ -34,12 +37,19 @@ export function followLog(page, call) {
 
   async function read() {
     const response = await request(`${target}?follow`, { signal: page.signal });
-    const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+    const reader = response.body.getReader();
+    const decoder = new TextDecoder();
+    let bytes = 0;
     text = '';
     problem = null;
     for (let part = await reader.read(); !part.done; part = await reader.read()) {
-      text = (text + part.value).slice(-TAIL);
+      text = (text + decoder.decode(part.value, { stream: true })).slice(-TAIL);
       timer ??= setTimeout(show, GATHER_MS);
+      bytes += part.value.length;
+      if (bytes > MOST_BYTES) {
+        problem = `Followed for ${size(MOST_BYTES)}. Download the log when the call has ended.`;
+        await reader.cancel();
+      }
     }
   }
 
@@ -64,6 +74,6 @@ export function followLog(page, call) {
       following ? badge('live', 'following') : shown && button('Download', save),
       shown ? h('pre.log', { tabindex: 0 }, shown) : !problem && empty('Nothing was printed.'),
       problem && empty(problem),
-      text.length === TAIL && h('div.foot', 'Only the end is shown.'),
+      text.length === TAIL && h('div.foot', 'Earlier lines are not shown.'),
     );
 }

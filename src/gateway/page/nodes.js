@@ -15,7 +15,7 @@ const NEARLY_FULL = 0.9;
 export function nodesView(page) {
   let calls = empty('Loading…');
   let listing = null;
-  // Not awaited: without a majority calls are slow to list, and then the nodes matter most.
+  // Not awaited: when nodes fail, calls can be slow to list, and then the nodes matter most.
   const list = async () => {
     calls = await latestCalls({ limit: LATEST_CALLS }).then(callsTable, (e) => notice(e.message));
     listing = null;

@@ -13,7 +13,7 @@ import {
 } from './widgets.js';
 
 /** Deeper calls are indented no further. */
-const MAX_INDENT = 10;
+const MAX_INDENT = 16;
 
 export const spanName = (span) => (span.rank === undefined ? span.function : `rank ${span.rank}`);
 
@@ -45,11 +45,14 @@ function depthFirst(spans, isOpen, into = []) {
 
 export function timeline(page) {
   const folded = new Set();
+  // Thousands of rows take long to describe, and a growing log redraws the page often.
+  let last = {};
 
   function label(span, at, indent) {
     const isOpen = !folded.has(span.key);
     const toggle = () => {
       if (!folded.delete(span.key)) folded.add(span.key);
+      last = {};
       page.redraw();
     };
     const onkeydown = (event) => {
@@ -69,7 +72,7 @@ export function timeline(page) {
     );
   }
 
-  return (roots) => {
+  function chart(roots) {
     const all = depthFirst(roots, () => true);
     const from = Math.min(...all.map((span) => span.from));
     const length = Math.max(...all.map((span) => span.end)) - from;
@@ -94,6 +97,11 @@ export function timeline(page) {
       h('div.timeline', { onkeydown: arrowKeys() }, h('div.axis', h('div', ticks)), rows),
       h('div.foot', legend(all), 'Thin: queued. Thick: begun.'),
     ];
+  }
+
+  return (roots) => {
+    if (last.roots !== roots) last = { roots, chart: chart(roots) };
+    return last.chart;
   };
 }
 
