@@ -203,6 +203,17 @@ impl Name {
         }
     }
 
+    /// Checks the user in `USER/…`, where people also put the path of a file.
+    pub fn of_owner(s: &str) -> Result<Self, IdError> {
+        match s.split_once('/') {
+            Some(("" | "." | "..", _)) => {
+                Err(IdError::Path(s.chars().take(MAX_NAME_LEN).collect()))
+            }
+            Some((user, _)) => Self::new(user),
+            None => Self::new(s),
+        }
+    }
+
     /// The name as text.
     pub fn as_str(&self) -> &str {
         &self.0
@@ -247,9 +258,9 @@ impl FromStr for FunctionKey {
     type Err = IdError;
 
     fn from_str(s: &str) -> Result<Self, IdError> {
-        let (user, name) =
-            s.trim().split_once('/').ok_or_else(|| IdError::Function(s.to_owned()))?;
-        Self::new(user, name)
+        let s = s.trim();
+        let (_, name) = s.split_once('/').ok_or_else(|| IdError::Function(s.to_owned()))?;
+        Ok(Self { user: Name::of_owner(s)?, name: Name::new(name)? })
     }
 }
 
@@ -271,6 +282,11 @@ pub enum IdError {
     /// Not a user or function name.
     #[error("`{0}` is no name: use 1 to 64 of a-z A-Z 0-9 _ - . and no dot in front")]
     Name(String),
+    /// A path instead of something that a user has in the cluster.
+    #[error(
+        "`{0}` is a path on this machine; names in the cluster begin with a user, as in alice/hello"
+    )]
+    Path(String),
     /// Not user/name.
     #[error("`{0}` names no function: write USER/NAME, as in alice/hello")]
     Function(String),

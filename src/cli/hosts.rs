@@ -99,14 +99,14 @@ fn listed(text: &str, path: &Path) -> Result<Vec<NamedHost>, CliError> {
             );
             Err(CliError::new(ExitCodes::Usage, message))
         }
-        Some(_) => {
+        _ if hosts.is_empty() => {
             out::note(format_args!(
                 "faasm: {} names no node as n1, n2 and so on: ranks go where the cluster has room",
                 path.display()
             ));
             Ok(hosts)
         }
-        None => Ok(hosts),
+        _ => Ok(hosts),
     }
 }
 

@@ -165,7 +165,9 @@ fn due(of: &ScheduleView) -> String {
 /// A time in the future, as users write it, for the query of a request.
 pub fn due_at(text: &str) -> Result<String, CliError> {
     let wrong = |why: String| CliError::new(ExitCodes::Usage, format!("--at: {why}"));
-    let text = text.trim();
+    let upper = text.trim().to_ascii_uppercase();
+    // As `date` and git write zones.
+    let text = upper.replace(" UTC", "Z").replace(" +", "+").replace(" -", "-");
     let local = || {
         let civil: jiff::civil::DateTime = text.parse().ok()?;
         civil.to_zoned_datetime(jiff::tz::TimeZone::system()).ok().map(|at| at.timestamp())

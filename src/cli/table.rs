@@ -76,7 +76,8 @@ pub fn micros(us: u64) -> String {
         0..1_000 => format!("{us}µs"),
         1_000..1_000_000 => format!("{:.1}ms", us as f64 / 1e3),
         1_000_000..120_000_000 => format!("{:.1}s", us as f64 / 1e6),
-        _ => format!("{}m{:02}s", us / 60_000_000, us / 1_000_000 % 60),
+        120_000_000..3_600_000_000 => format!("{}m{:02}s", us / 60_000_000, us / 1_000_000 % 60),
+        _ => format!("{}h{:02}m", us / 3_600_000_000, us / 60_000_000 % 60),
     }
 }
 
@@ -117,6 +118,7 @@ mod tests {
     fn numbers_read_well() {
         let times: Vec<_> = [0, 999, 1_500, 2_000_000, 125_000_000].map(micros).into();
         assert_eq!(times, ["0µs", "999µs", "1.5ms", "2.0s", "2m05s"]);
+        assert_eq!(micros(76_672_000_000), "21h17m");
         let sizes: Vec<_> = [5, 1536, 3 << 20, 5 << 30].map(size).into();
         assert_eq!(sizes, ["5B", "1.5KiB", "3.0MiB", "5.0GiB"]);
         assert_eq!(

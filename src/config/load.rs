@@ -250,7 +250,7 @@ fn read_text(path: &Path) -> Result<String, ConfigError> {
 }
 
 fn parse<T: DeserializeOwned>(path: &Path, text: &str) -> Result<T, ConfigError> {
-    toml::from_str(text).map_err(|error| ConfigError::Parse {
+    text::parse_toml(text).map_err(|error| ConfigError::Parse {
         path: path.to_owned(),
         why: error.to_string().trim_end().to_owned(),
     })

@@ -5,6 +5,8 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 
+use serde::de::DeserializeOwned;
+
 use super::units::format_size;
 
 const BOM: char = '\u{feff}';
@@ -30,6 +32,18 @@ pub fn uncommented(line: &str) -> &str {
         .find(|text| text.is_empty() || text.ends_with(char::is_whitespace))
         .unwrap_or(line)
         .trim()
+}
+
+/// TOML that was copied from a web page has no-break spaces, which TOML allows only in strings.
+pub fn parse_toml<T: DeserializeOwned>(text: &str) -> Result<T, toml::de::Error> {
+    toml::from_str(text).or_else(|_| {
+        // Two spaces have the length of one such, so that errors keep their places.
+        let spaced = |line: &str| {
+            let (key, value) = line.split_at(line.find(['"', '\'']).unwrap_or(line.len()));
+            key.replace('\u{a0}', "  ") + value
+        };
+        toml::from_str(&text.split_inclusive('\n').map(spaced).collect::<String>())
+    })
 }
 
 fn decode(bytes: &[u8]) -> Result<String, String> {
@@ -82,6 +96,12 @@ mod tests {
                 assert_eq!(decode(&bytes).unwrap(), "a=ä\nb=😀\n", "{bytes:?}");
             }
         }
+    }
+
+    #[test]
+    fn no_break_spaces_count_only_in_strings() {
+        let table: toml::Table = parse_toml("a\u{a0}=\u{a0}'x\u{a0}'").unwrap();
+        assert_eq!(table["a"].as_str(), Some("x\u{a0}"));
     }
 
     #[test]

@@ -19,8 +19,9 @@ impl FromStr for FileName {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (user, path) = text.split_once('/').unwrap_or((text, ""));
-        let user = Name::new(user).map_err(|error| format!("{error}; write it as USER/PATH"))?;
+        let (_, path) = text.split_once('/').unwrap_or((text, ""));
+        let user =
+            Name::of_owner(text).map_err(|error| format!("{error}; write it as USER/PATH"))?;
         Ok(Self { user, path: path.trim_start_matches('/').to_owned() })
     }
 }

@@ -141,8 +141,9 @@ fn read_input(args: &CallArgs) -> Result<Vec<u8>, CliError> {
     if args.input.is_some() || args.input_file.is_some() {
         return input::named(args.input.as_deref(), args.input_file.as_deref());
     }
-    let piped =
-        piped::read(args.timeout.unwrap_or(DEFAULT_DEADLINE)).map_err(input::stdin_failed)?;
+    let piped = piped::read(args.timeout.unwrap_or(DEFAULT_DEADLINE)).map_err(|error| {
+        CliError::local(format!("stdin: {error}. `--input ''` calls without stdin"))
+    })?;
     if piped.is_none() && !args.quiet {
         out::note(
             "faasm: warning: stdin stays open, so the call has no input: `--input-file -` waits for \

@@ -13,14 +13,16 @@ use std::time::{Duration, Instant};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::{ioctl_fionread, retry_on_intr};
 
-use crate::cli::input;
 use crate::cli::progress::Progress;
+use crate::cli::{input, out};
 
 /// Time for a program that started this one to begin writing. Each call from a script whose stdin
 /// stays open takes this much longer.
 const FIRST_BYTE: Duration = Duration::from_millis(250);
 /// Time for the stdin of a script to end, once it has bytes or a command feeds it.
 const SHARED_END: Duration = Duration::from_secs(2);
+/// After this time a silent pipe is named as what the command waits for, also off a terminal.
+const SILENT: Duration = Duration::from_secs(3);
 /// Between two looks at how full a pipe is.
 const LOOK: Duration = Duration::from_millis(20);
 /// What a pipe holds, in bytes. With half of it, in pages that are not full, its writer may block.
@@ -47,6 +49,9 @@ pub fn read(patience: Duration) -> io::Result<Option<Vec<u8>>> {
     let is_fed = wait(&stdin, PollFlags::IN, FIRST_BYTE)? || is_a_stdout(&about);
     if !is_fed || is_shared && !ends_or_fills(&stdin)? {
         return Ok(None);
+    }
+    if !wait(&stdin, PollFlags::IN, SILENT.min(patience))? {
+        out::note("faasm: waiting for the input on stdin; `--input ''` calls without it");
     }
     let bytes = input::read_stream(progress.reader(TimedPipe { pipe: &stdin, patience }))?;
     if is_shared && bytes.len() <= PIPE {
@@ -116,8 +121,7 @@ impl Read for TimedPipe<'_> {
             return self.pipe.read(into);
         }
         Err(io::Error::other(format!(
-            "it is open, but nothing came for {:?}: `--input-file -` waits for its end, `--input ''` \
-             calls without it",
+            "it is open, but nothing came for {:?}: `--input-file -` waits for its end",
             self.patience
         )))
     }

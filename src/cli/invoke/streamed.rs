@@ -43,7 +43,7 @@ pub fn call(client: &ClusterClient, request: ClientRequest<'_>) -> Result<u8, Cl
     // A silent function stays silent in a script: cron mails whatever is on stderr.
     if last_printed.is_some() || io::stderr().is_terminal() {
         out::note(format_args!(
-            "faasm: returned {result} on {} after {}; see `faasm status {call}` and `faasm logs {call}`",
+            "faasm: returned {result} on {} after {}; see `faasm status {call}`, also `logs` and `output`",
             or_dash(record.node.as_ref()),
             micros(record.times.ended_us.saturating_sub(record.times.started_us))
         ));

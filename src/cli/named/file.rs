@@ -55,7 +55,7 @@ impl ClustersFile {
             text => text.map_err(|error| CliError::file(&path, &error))?,
         };
         // The parser's own message quotes the line, which may hold a token.
-        let named = toml::from_str(&text).map_err(|error| {
+        let named = text::parse_toml(&text).map_err(|error| {
             let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
             let line = before.matches('\n').count() + 1;
             CliError::local(format!("{}, line {line}: {}", path.display(), error.message()))
@@ -138,7 +138,8 @@ impl ClustersFile {
     /// as inline tables, it is written afresh.
     pub fn save(&self) -> Result<(), CliError> {
         let edited = self.lines.join("\n");
-        let is_right = toml::from_str(&edited).is_ok_and(|read: NamedClusters| read == self.named);
+        let is_right =
+            text::parse_toml(&edited).is_ok_and(|read: NamedClusters| read == self.named);
         let text = if is_right { edited } else { as_toml(&self.named)? };
         let folder = self.path.with_file_name("");
         std::fs::create_dir_all(&folder).map_err(|error| CliError::file(&folder, &error))?;

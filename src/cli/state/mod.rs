@@ -152,8 +152,8 @@ impl FromStr for ValueName {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (user, key) = text.split_once('/').ok_or("a value is written as USER/KEY")?;
-        let user = Name::new(user).map_err(|error| error.to_string())?;
+        let (_, key) = text.split_once('/').ok_or("a value is written as USER/KEY")?;
+        let user = Name::of_owner(text).map_err(|error| error.to_string())?;
         let key = StateKey { user: user.to_string(), key: key.to_owned() };
         match key.is_valid() {
             true => Ok(Self(key)),

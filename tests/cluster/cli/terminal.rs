@@ -45,7 +45,7 @@ fn prints_come_with_the_id_and_where_the_rest_is() {
     assert_eq!((output.status.code(), out(&output).as_str()), (Some(7), ""), "{said}");
     let call = said.lines().next().and_then(|line| line.strip_prefix("faasm: call ")).unwrap();
     assert!(said.contains("\nbefore\nafter\nfaasm: returned 7 on n1"), "{said}");
-    assert!(said.contains(&format!("`faasm logs {call}`")), "{said}");
+    assert!(said.contains(&format!("`faasm status {call}`")), "{said}");
 }
 
 #[test]

@@ -97,6 +97,9 @@ fn a_program_that_is_missing_is_called_a_file() {
         fails(&["mpirun", "-n", "1", program], code, &format!("there is no file {program}"));
     }
     fails(&["mpirun", "-n", "1", "."], 120, "is a folder");
+    for line in [&["invoke", "./x.wasm"][..], &["state", "get", "../x"], &["files", "get", "/x"]] {
+        fails(line, 120, "is a path on this machine");
+    }
 }
 
 #[test]
