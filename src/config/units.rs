@@ -11,7 +11,7 @@ pub enum UnitError {
     Size(String, &'static str),
     /// Not a duration.
     #[error(
-        "invalid duration `{0}`: {1}; write numbers with ms, s, m, h or d, as in 1.5s or 1h30m"
+        "invalid duration `{0}`: {1}; write numbers with ms, s, m or h, as in 500ms or 10s; 1.5s, 1h30m and 7d work too"
     )]
     Duration(String, &'static str),
 }

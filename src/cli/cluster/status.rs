@@ -67,8 +67,8 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> Result<(), CliErr
     let message = format!(
         "{ready} of {} nodes are ready; `faasm cluster up --data-dir {}` starts those that are \
          down, their logs are {dir}/nN/node.log",
-        hint::quote(layout.root()),
-        nodes.iter().filter(|node| !node.removed).count()
+        nodes.iter().filter(|node| !node.removed).count(),
+        hint::quote(layout.root())
     );
     Err(CliError::new(ExitCodes::Unreachable, message))
 }
