@@ -24,8 +24,8 @@ has() {
     command -v "$1" >/dev/null 2>&1
 }
 
-# rustup puts cargo where a shell that was open before does not look.
-if ! has cargo && [ -x "${HOME:-}/.cargo/bin/cargo" ]; then
+# rustup puts cargo where a shell that was open before does not look, or only after the system's older one.
+if [[ $(command -v cargo) =~ ^((/usr)?/bin/cargo)?$ ]] && [ -x "${HOME:-}/.cargo/bin/cargo" ]; then
     PATH=$HOME/.cargo/bin:$PATH
 fi
 
