@@ -3,6 +3,7 @@
 use std::ffi::OsStr;
 use std::path::Path;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::GlobalArgs;
 
@@ -26,6 +27,13 @@ const OFFLINE: [&str; 13] = [
 /// The options that named the cluster, each with a space before it.
 static OPTIONS: OnceLock<String> = OnceLock::new();
 
+static IS_TEMPORARY: AtomicBool = AtomicBool::new(false);
+
+/// Notes that the cluster ends with this command, so that nobody can ask it about a call later.
+pub fn cluster_is_temporary() {
+    IS_TEMPORARY.store(true, Ordering::Relaxed);
+}
+
 /// Notes how this command line named its cluster.
 pub fn remember(globals: &GlobalArgs) {
     OPTIONS.get_or_init(|| options(globals));
@@ -39,6 +47,12 @@ pub fn command(words: &str) -> String {
 /// A message in which each `faasm …` between backticks is for this cluster. Nodes write such hints
 /// too, and cannot know how the client named them.
 pub fn pasteable(message: &str) -> String {
+    let message = match message.split_once(" see `faasm status ") {
+        Some((before, _)) if IS_TEMPORARY.load(Ordering::Relaxed) => {
+            before.trim_end_matches("\nfaasm:").trim_end_matches([';', ':'])
+        }
+        _ => message,
+    };
     let mut parts = message.split("`faasm ");
     let mut text = parts.next().unwrap_or_default().to_owned();
     for part in parts {

@@ -28,6 +28,7 @@ mod jobs;
 mod late;
 mod left;
 mod live;
+mod manual;
 mod mpirun;
 mod named;
 mod node;
@@ -35,7 +36,9 @@ mod nodes;
 mod out;
 mod program;
 mod progress;
+mod project;
 mod schedule;
+mod sdk;
 mod secret;
 mod settings;
 mod state;
@@ -46,6 +49,7 @@ mod tls;
 mod token;
 mod top;
 mod transfer;
+mod upload;
 mod user;
 mod whose;
 
@@ -93,12 +97,20 @@ pub struct GlobalArgs {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Make a project: a function in C, C++ or Rust, or an MPI program.
+    New(project::NewArgs),
+    /// Compile a project to a module.
+    Build(project::BuildArgs),
+    /// Build a project and run it; needs no cluster.
+    Run(project::RunArgs),
+    /// Build, upload and run a project on each save, and show its logs.
+    Dev(project::DevArgs),
     /// Start, stop or look at a cluster on this machine.
     Cluster(cluster::ClusterArgs),
     /// Choose the cluster for later commands; name and list clusters.
     Use(named::UseArgs),
     /// Register a function, or a new version of it.
-    Upload(functions::UploadArgs),
+    Upload(upload::UploadArgs),
     /// Run a function: its output goes to stdout, its result becomes the exit code.
     Invoke(invoke::InvokeArgs),
     /// Run an MPI program as a job of ranks: their output goes to stdout as it comes.
@@ -141,6 +153,24 @@ enum Command {
     Node(node::NodeArgs),
     /// Print all settings of a node with their defaults, as a file for --options.
     Settings(settings::SettingsArgs),
+    /// Say which compilers for functions are missing, and install them.
+    Setup(sdk::SetupArgs),
+    /// Compile C to a module, with the options of clang.
+    Cc(sdk::CompilerArgs),
+    /// Compile C++ to a module, with the options of clang++.
+    #[command(name = "c++", alias = "cxx")]
+    Cxx(sdk::CompilerArgs),
+    /// Compile an MPI program in C.
+    Mpicc(sdk::CompilerArgs),
+    /// Compile an MPI program in C++.
+    #[command(name = "mpic++", alias = "mpicxx")]
+    Mpicxx(sdk::CompilerArgs),
+    /// Print the folder with the headers and tools for C and C++.
+    Sdk(sdk::SdkArgs),
+    /// Print the script that completes commands in a shell.
+    Completion(manual::CompletionArgs),
+    /// Print or write man pages.
+    Man(manual::ManArgs),
 }
 
 /// Parses the command line and runs it. The exit codes are those of [`exit::HELP`].
@@ -191,7 +221,7 @@ fn run(cli: Cli) -> Result<u8, CliError> {
         Command::Cluster(args) => cluster::run(globals, args),
         Command::Use(args) => named::run(globals, &args),
         Command::Settings(args) => settings::run(globals, &args),
-        Command::Upload(args) => functions::upload(globals, &args),
+        Command::Upload(args) => upload::run(globals, &args),
         Command::Functions(args) => functions::list(globals, &args),
         Command::Delete(args) => functions::delete(globals, &args),
         Command::Status(args) => calls::status(globals, &args),
@@ -209,6 +239,18 @@ fn run(cli: Cli) -> Result<u8, CliError> {
         Command::Shards(args) => state::tables::shards(globals, &args),
         Command::User(args) => user::run(globals, args),
         Command::Cert(args) => cert::run(globals, &args),
+        Command::New(args) => project::new::run(globals, &args),
+        Command::Build(args) => project::build::run(globals, &args),
+        Command::Run(args) => return project::run::run(globals, &args),
+        Command::Dev(args) => project::dev::run(globals, &args),
+        Command::Setup(args) => sdk::setup(&args),
+        Command::Cc(args) => sdk::compile("faasm-cc", &args),
+        Command::Cxx(args) => sdk::compile("faasm-c++", &args),
+        Command::Mpicc(args) => sdk::compile("faasm-mpicc", &args),
+        Command::Mpicxx(args) => sdk::compile("faasm-mpic++", &args),
+        Command::Sdk(args) => sdk::locate(&args),
+        Command::Completion(args) => manual::completion(Cli::command(), &args),
+        Command::Man(args) => manual::man(Cli::command(), &args),
     }
     .map(|()| 0)
 }

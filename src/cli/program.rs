@@ -6,16 +6,10 @@ use std::str::FromStr;
 
 use super::client::{ClientRequest, ClusterClient};
 use super::exit::{CliError, ExitCodes};
-use super::functions::UPLOAD;
+use super::upload::request::{UploadRequest, read_module};
 use crate::api::calls::{FunctionView, FunctionsView};
 use crate::api::users::WhoamiView;
-use crate::blobs::MAX_BLOB;
 use crate::id::{BlobHash, FunctionKey, MAX_NAME_LEN};
-
-/// The limits that a program gets, which nobody set: what a machine would give it.
-const LIMITS: &str = "memory=4294967296&output=1073741824&log=67108864&run_time=86400000ms";
-/// What every module begins with.
-const MAGIC: &[u8] = b"\0asm";
 
 /// Refuses what can only be meant as a file and is not one, before any cluster is asked.
 pub fn check(program: &str) -> Result<(), CliError> {
@@ -60,17 +54,7 @@ fn missing(program: &str) -> CliError {
 }
 
 fn register(client: &ClusterClient, path: &Path) -> Result<FunctionKey, CliError> {
-    let failed = |error| CliError::file(path, &error);
-    let module = std::fs::read(path).map_err(failed)?;
-    if !module.starts_with(MAGIC) {
-        let message =
-            format!("{} is no WebAssembly module: compile it with faasm-mpicc", path.display());
-        return Err(CliError::local(message));
-    }
-    if module.len() as u64 > MAX_BLOB {
-        let message = format!("{}: larger than {MAX_BLOB} bytes", path.display());
-        return Err(CliError::local(message));
-    }
+    let module = read_module(path).map_err(|error| CliError::local(error.message))?;
     let user: WhoamiView = client.json(ClientRequest::get("/v1/whoami"))?;
     let key = FunctionKey::new(&user.user, &name_of(path));
     let key = key.map_err(|error| CliError::local(error.to_string()))?;
@@ -80,21 +64,13 @@ fn register(client: &ClusterClient, path: &Path) -> Result<FunctionKey, CliError
     let is_it =
         |function: &FunctionView| function.function == key.to_string() && function.hash == hash;
     if !known.functions.iter().any(is_it) {
-        let path = format!("/v1/functions/{key}?{LIMITS}");
-        let ask = ClientRequest {
-            method: "PUT",
-            path: &path,
-            body: &module,
-            within: UPLOAD,
-            headers: &[],
-        };
-        let _: FunctionView = client.json(ask)?;
+        UploadRequest::of_mpi_program().send(client, &key, &module)?;
     }
     Ok(key)
 }
 
 /// A name made of the file's, without what ends it and what no name may have.
-fn name_of(path: &Path) -> String {
+pub fn name_of(path: &Path) -> String {
     let file = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     let stem = file.strip_suffix(".wasm").unwrap_or(&file).trim_start_matches('.');
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use axum::body::HttpBody;
 use axum::extract::{RawQuery, Request, State};
 use bytes::Bytes;
 use http::StatusCode;
@@ -18,8 +19,9 @@ use crate::errno::Errno;
 use crate::id::{BlobHash, FunctionKey};
 use crate::wire::consensus::{CommandResponse, ConsensusCommand};
 use crate::wire::function::{FunctionEntry, FunctionPut, FunctionSettings};
+use crate::wire::module::{MAX_MODULE, UnfitModule, check_program};
 
-/// Longest time a module may take to compile: 256 MiB of code on a slow machine.
+/// Longest time a module may take to compile: 128 MiB of code on a slow machine.
 const COMPILE: Duration = Duration::from_secs(300);
 /// Longest time until a majority of a module's copies is durable.
 const STORE: Duration = Duration::from_secs(60);
@@ -64,18 +66,22 @@ pub async fn put(
 ) -> HandlerResult {
     let (head, body) = request.into_parts();
     let (limits, options) = upload::parse(head.uri.query())?;
-    let settings = Arc::new(upload::settings(&head.headers)?);
+    let mut settings = upload::settings(&head.headers)?;
+    settings.stdout_is_output |= upload::wants_stdout(head.uri.query())?;
     let handles = &gateway.handles;
     let allowed =
         || handles.functions.network_rules(&handles.calls.node.registry.network(&key.user));
     upload::check_network(&key.user, &settings.network, allowed)?;
     upload::check_pins(&options.pin, || handles.consensus.members())?;
     let budget = gateway.budget.of(&principal.name);
-    let held = body::read(body, gateway.options.body_bytes, &budget).await?;
+    if body.size_hint().lower() > MAX_MODULE as u64 {
+        return Err(upload::unfit(UnfitModule::TooLarge));
+    }
+    let held = body::read(body, gateway.options.body_bytes.min(MAX_MODULE), &budget).await?;
     let wasm = held.bytes.clone();
     upload::check_module(&wasm)?;
     let size = wasm.len() as u64;
-    let hash = hash(wasm.clone()).await?;
+    let hash = inspect(wasm.clone()).await?;
     let compiling = handles.functions.compile(hash, wasm.clone());
     tokio::time::timeout(COMPILE, compiling).await.map_err(|_| slow_compile())??;
     handles.blobs.put(wasm, Instant::now() + STORE).await?;
@@ -86,7 +92,7 @@ pub async fn put(
         uploaded_ms: now_ms(),
         limits,
         options,
-        settings,
+        settings: Arc::new(settings),
     };
     let (user, name, sent) = (key.user.to_string(), key.name.to_string(), entry.clone());
     let command = match *entry.settings == FunctionSettings::default() {
@@ -143,10 +149,12 @@ async fn change(
     Ok(applied.index)
 }
 
-/// Hashing megabytes takes longer than a control thread may be held.
-async fn hash(bytes: Bytes) -> Result<BlobHash, ApiError> {
-    let hashing = tokio::task::spawn_blocking(move || BlobHash::of(&bytes));
-    hashing.await.map_err(|error| ApiError::new(Errno::Failed, format!("hashing failed: {error}")))
+/// Checks and hashes a module, which takes longer than a control thread may be held.
+async fn inspect(bytes: Bytes) -> Result<BlobHash, ApiError> {
+    let work = move || check_program(&bytes).map(|()| BlobHash::of(&bytes)).map_err(upload::unfit);
+    let failed =
+        |error| ApiError::new(Errno::Failed, format!("reading the module failed: {error}"));
+    tokio::task::spawn_blocking(work).await.map_err(failed)?
 }
 
 fn missing(key: &FunctionKey) -> ApiError {

@@ -13,6 +13,7 @@ use crate::gateway::query;
 use crate::id::{Name, NodeId};
 use crate::instance::network::rules::NetworkRule;
 use crate::wire::function::{FunctionLimits, FunctionSettings, PlacementPolicy, UploadOptions};
+use crate::wire::module::{UnfitModule, check_format};
 
 /// Linear memory: from one wasm page.
 const MEMORY: RangeInclusive<u64> = (64 << 10)..=FunctionLimits::MAX_MEMORY;
@@ -37,7 +38,11 @@ pub fn parse(query: Option<&str>) -> Result<(FunctionLimits, UploadOptions), Api
     for (name, value) in query::parse(query)? {
         match name.as_str() {
             "memory" => limits.memory = size(&name, &value, &MEMORY)?,
-            "output" => limits.output = size(&name, &value, &OUTPUT)?,
+            "output" if is_stdout(&value) => {}
+            "output" => {
+                let rest: Vec<_> = value.split(',').filter(|part| !is_stdout(part)).collect();
+                limits.output = size(&name, &rest.join(","), &OUTPUT)?;
+            }
             "log" => limits.log = size(&name, &value, &LOG)?,
             "run_time" => limits.run_ms = run_time(&value)?,
             "instances" => limits.instances = count(&name, &value, &INSTANCES)?,
@@ -112,25 +117,35 @@ pub fn check_network(
     match asked.iter().zip(rules).find(|(rule, _)| !free(rule)) {
         None => Ok(()),
         Some((_, text)) => {
+            let quoted = shlex::try_quote(text).unwrap_or_default();
             let detail = format!(
                 "functions of {user} may not connect to {text}; an admin allows it with `faasm user \
-                 set {user} --net {text}`, or for all users with the setting function.network"
+                 set {user} --net {quoted}`, or for all users with the setting function.network"
             );
             Err(ApiError::new(Errno::Perm, detail))
         }
     }
 }
 
-/// Refuses at once what is not a binary module; the compiler checks the rest.
+/// Refuses at once what is not a binary module.
 pub fn check_module(bytes: &[u8]) -> Result<(), ApiError> {
-    match bytes {
-        [] => Err(ApiError::invalid("the body is empty: send the module's bytes")),
-        [0, b'a', b's', b'm', ..] => Ok(()),
-        _ => Err(ApiError::invalid(
-            "the body is no WebAssembly module: it does not begin with \\0asm; compile it with \
-             sdk/c/faasm-cc",
-        )),
-    }
+    check_format(bytes).map_err(unfit)
+}
+
+/// The answer to a body that cannot be a function.
+pub fn unfit(why: UnfitModule) -> ApiError {
+    let code = if why == UnfitModule::TooLarge { Errno::TooBig } else { Errno::Inval };
+    ApiError::new(code, format!("the body {why}"))
+}
+
+/// Whether the query has `output=stdout`.
+pub fn wants_stdout(query: Option<&str>) -> Result<bool, ApiError> {
+    let parameters = query::parse(query)?;
+    Ok(parameters.iter().any(|(name, value)| name == "output" && value.split(',').any(is_stdout)))
+}
+
+fn is_stdout(value: &str) -> bool {
+    value.trim().eq_ignore_ascii_case("stdout")
 }
 
 fn size(name: &str, value: &str, range: &RangeInclusive<u64>) -> Result<u64, ApiError> {

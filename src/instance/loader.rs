@@ -24,11 +24,10 @@ use super::module::{ReadyModule, WarmModule};
 use super::state::InstanceState;
 use super::{ModuleError, ModuleSource, bridges, engine, warmth};
 use crate::id::BlobHash;
+use crate::wire::module::{MAX_MODULE, UnfitModule};
 
 /// Longest time to fetch a module's bytes from the cluster.
 const FETCH: Duration = Duration::from_secs(60);
-/// Largest module compiled, in bytes; compiling takes many times its size in memory.
-pub const MAX_MODULE: usize = 128 << 20;
 
 /// Most artifacts that are remembered as compiled here, at some 100 bytes each. Others are compiled again.
 const MAX_TRUSTED: usize = 100_000;
@@ -268,7 +267,7 @@ impl ModuleLoader {
 
     fn compile(&self, wasm: BlobHash, bytes: &[u8]) -> LoadedModule {
         if bytes.len() > MAX_MODULE {
-            let text = format!("it is larger than {MAX_MODULE} bytes");
+            let text = format!("it {}", UnfitModule::TooLarge);
             return Err(ModuleError::Invalid(text));
         }
         if BlobHash::of(bytes) != wasm {

@@ -85,7 +85,7 @@ impl WasmInstance {
     pub fn take_left(&mut self) -> LeftByInstance {
         let state = self.store.data_mut();
         LeftByInstance {
-            output: std::mem::take(&mut state.output),
+            output: state.wasi.printed.take().map_or(std::mem::take(&mut state.output), Into::into),
             log: state.log.take(),
             unsent: state.wasi.take_unsent(),
             locks: Some(std::mem::take(&mut state.wasi.locks))

@@ -87,8 +87,8 @@ impl std::str::FromStr for PlacementPolicy {
     type Err = String;
 
     fn from_str(s: &str) -> Result<Self, String> {
-        match s {
-            "bin-pack" => Ok(Self::BinPack),
+        match s.trim().to_ascii_lowercase().replace(['-', '_'], "").as_str() {
+            "binpack" => Ok(Self::BinPack),
             "spread" => Ok(Self::Spread),
             "locality" => Ok(Self::Locality),
             _ => Err(format!("`{s}` is no policy: use bin-pack, spread or locality")),
@@ -160,6 +160,9 @@ pub struct FunctionSettings {
     /// Pause before the first of these tries, in milliseconds; it doubles with each.
     #[serde(skip_serializing_if = "is_zero")]
     pub backoff_ms: u64,
+    /// What it prints on stdout is its output, unless it writes one itself.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub stdout_is_output: bool,
 }
 
 /// After what a call is tried again.

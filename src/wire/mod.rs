@@ -16,6 +16,7 @@ pub mod late;
 pub mod load;
 pub mod locks;
 pub mod members;
+pub mod module;
 pub mod monitor;
 pub mod mpi;
 pub mod records;

@@ -205,7 +205,7 @@ fn a_program_on_this_machine_runs_with_its_files() {
     }
     assert_eq!(versions[0], versions[1], "it was uploaded again");
     let output = mpirun(&cluster, &["-n", "2", file!()]);
-    assert!(String::from_utf8_lossy(&output.stderr).contains("no WebAssembly module"));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("not a WebAssembly module"));
 
     // As the builds of others run their tests: what the arguments name goes along, results are here.
     let faasm = cluster.command(&[]);

@@ -23,6 +23,7 @@ mod files;
 mod following;
 mod hostile;
 mod http;
+mod installed;
 mod jobs;
 mod monitor;
 mod network;

@@ -126,7 +126,7 @@ fn options(text: &str) -> BTreeSet<String> {
             return Some(name.split('"').next()?.to_owned());
         }
         let long = attribute.split(|c: char| !c.is_alphanumeric()).any(|word| word == "long");
-        let name = field.split(':').next()?.trim().trim_start_matches("pub ");
+        let name = field.split(':').next()?.split_whitespace().last()?;
         long.then(|| name.replace('_', "-"))
     };
     text.split("#[arg(").skip(1).filter_map(option).collect()
@@ -136,6 +136,17 @@ fn options(text: &str) -> BTreeSet<String> {
 fn block<'a>(text: &'a str, head: &str) -> &'a str {
     let rest = text.split_once(&format!("{head} {{\n")).map_or("", |(_, rest)| rest);
     rest.split("\n}").next().unwrap_or_default()
+}
+
+/// The options of the structs that these fields flatten, wherever in `all` those are defined.
+fn flattened(fields: &str, all: &str) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    for field in fields.split("#[command(flatten").skip(1).filter_map(|rest| rest.lines().nth(1)) {
+        let name = field.trim_end_matches(',').rsplit([' ', ':']).next().unwrap_or_default();
+        let inner = block(all, &format!("struct {name}"));
+        found.extend(options(inner).into_iter().chain(flattened(inner, all)));
+    }
+    found
 }
 
 /// All commands, the first without a name: what every one of them takes.
@@ -160,9 +171,11 @@ fn commands() -> Vec<Command> {
         let module = text(&format!("src/cli/{}", module.replace("::", "/")));
         let own = block(&module, &format!("struct {arguments}"));
         let is_whole = !own.contains("#[command(");
+        let mut taken = options(if is_whole { own } else { &module });
+        taken.extend(flattened(own, &text("src/cli")));
         commands.push(Command {
-            name: name.to_lowercase(),
-            options: options(if is_whole { own } else { &module }),
+            name: name.to_lowercase().replace("cxx", "c++"),
+            options: taken,
             below: own.contains("#[command(subcommand)]").then_some(module.clone()),
         });
     }

@@ -1,6 +1,7 @@
 //! `faasm node`: runs one node until it is told to stop.
 
 mod bootstrap;
+pub mod embedded;
 pub mod home;
 mod join;
 pub mod listen;
@@ -93,15 +94,19 @@ pub fn run(globals: &GlobalArgs, args: &NodeArgs) -> Result<(), CliError> {
     if let Some(address) = config.cluster.node(config.node) {
         listen::wait_until_free(address.http, address.quic);
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread()
+    let runtime = control_runtime()?;
+    let ended = runtime.block_on(live(config));
+    runtime.shutdown_timeout(RUNTIME_GRACE);
+    ended
+}
+
+fn control_runtime() -> Result<tokio::runtime::Runtime, CliError> {
+    tokio::runtime::Builder::new_multi_thread()
         .worker_threads(control_workers())
         .thread_name("control")
         .enable_all()
         .build()
-        .map_err(|error| CliError::local(format!("no threads for the node: {error}")))?;
-    let ended = runtime.block_on(live(config));
-    runtime.shutdown_timeout(RUNTIME_GRACE);
-    ended
+        .map_err(|error| CliError::local(format!("no threads for the node: {error}")))
 }
 
 /// Threads of the control runtime: half the cores, and one on small machines. There a second one

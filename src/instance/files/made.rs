@@ -17,7 +17,9 @@ pub enum DeviceFile {
     Random,
     /// `/dev/stdin`.
     Input,
-    /// `/dev/stdout` and `/dev/stderr`: the log.
+    /// `/dev/stdout`: the log, or the output.
+    Stdout,
+    /// `/dev/stderr`: the log.
     Log,
 }
 
@@ -80,7 +82,7 @@ const ENTRIES: &[(u8, &str, MadeKind)] = &[
     (1, "random", MadeKind::Device(DeviceFile::Random)),
     (1, "urandom", MadeKind::Device(DeviceFile::Random)),
     (1, "stdin", MadeKind::Device(DeviceFile::Input)),
-    (1, "stdout", MadeKind::Device(DeviceFile::Log)),
+    (1, "stdout", MadeKind::Device(DeviceFile::Stdout)),
     (1, "stderr", MadeKind::Device(DeviceFile::Log)),
     (2, "cpuinfo", MadeKind::Text(MadeText::Processor)),
     (2, "meminfo", MadeKind::Text(MadeText::Memory)),

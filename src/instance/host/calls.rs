@@ -6,6 +6,7 @@ use bytes::Bytes;
 use wasmtime::{Caller, Extern, Linker, Ref};
 
 use super::guest;
+use super::wasi::stdout;
 use crate::errno::{CallError, Errno};
 use crate::id::MAX_NAME_LEN;
 use crate::instance::{ChainTarget, GuestStop, InstanceState};
@@ -138,6 +139,7 @@ pub async fn output_write(
         );
         return Err(stop(CallError::new(Errno::Limit, detail)));
     }
+    stdout::back_to_log(state).map_err(wasmtime::Error::new)?;
     let before = state.output.len() as u64;
     state.growth.discharge(before);
     state.output = Bytes::new();

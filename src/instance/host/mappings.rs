@@ -26,6 +26,10 @@ type Guest<'a> = Caller<'a, InstanceState>;
 /// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     let module = "faasm";
+    // For guests that export no `malloc`: they made their first allocation, which `map` else does.
+    linker.func_wrap(module, "heap_claimed", |mut caller: Guest<'_>| {
+        caller.data_mut().primed = true
+    })?;
     linker.func_wrap_async(module, "memory_map", |mut caller, (len,): (u32,)| {
         Box::new(async move { map_private(&mut caller, len).await })
     })?;

@@ -138,7 +138,9 @@ impl OpenFile {
         let (rights, inherited) = match &what {
             OpenDescriptor::Root | OpenDescriptor::Folder(_) => (rights::OF_FOLDERS, rights::ALL),
             OpenDescriptor::Device(DeviceFile::Input) => (rights::OF_STREAMS | rights::READ, 0),
-            OpenDescriptor::Device(DeviceFile::Log) => (rights::OF_STREAMS | rights::WRITE, 0),
+            OpenDescriptor::Device(DeviceFile::Stdout | DeviceFile::Log) => {
+                (rights::OF_STREAMS | rights::WRITE, 0)
+            }
             OpenDescriptor::Pipe(_) => (rights::OF_STREAMS | rights, 0),
             OpenDescriptor::Socket(_) => (rights::OF_STREAMS | rights::READ | rights::WRITE, 0),
             _ => (rights & rights::OF_FILES, 0),
@@ -199,7 +201,7 @@ pub struct DescriptorTable {
 impl DescriptorTable {
     fn all(&mut self) -> &mut Vec<Option<Arc<OpenFile>>> {
         if self.open.is_empty() {
-            let devices = [DeviceFile::Input, DeviceFile::Log, DeviceFile::Log];
+            let devices = [DeviceFile::Input, DeviceFile::Stdout, DeviceFile::Log];
             let first =
                 devices.map(OpenDescriptor::Device).into_iter().chain([OpenDescriptor::Root]);
             self.open.extend(first.map(|what| Some(OpenFile::new(what, 0, 0))));

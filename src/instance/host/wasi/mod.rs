@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `process`, `environment` | arguments, environment, clocks, randomness, exit |
 //! | `descriptors` | what is open, and what may be done with it |
-//! | `streams` | reading, writing and seeking, whatever is open |
+//! | `streams`, `stdout` | reading, writing and seeking, whatever is open |
 //! | `files` | what else is done to open files and folders |
 //! | `paths` | what is done to names |
 //! | `poll` | waiting for descriptors and clocks |
@@ -18,6 +18,7 @@ pub(super) mod files;
 pub(super) mod paths;
 pub(super) mod poll;
 pub(super) mod process;
+pub(super) mod stdout;
 pub(super) mod streams;
 
 use std::sync::{Arc, OnceLock};
@@ -58,6 +59,8 @@ pub struct WasiState {
     pub given: Vec<String>,
     /// What the upload said.
     pub settings: Arc<FunctionSettings>,
+    /// What it wrote to stdout, as long as that is to be its output.
+    pub printed: Option<Vec<u8>>,
     /// Bytes between a file and the guest.
     buffer: Vec<u8>,
     /// Files that were closed, and of which others may lack something.
@@ -101,6 +104,7 @@ impl WasiState {
             files,
             ahead: None,
             given,
+            printed: settings.stdout_is_output.then(Vec::new),
             settings,
             buffer: Vec::new(),
             unsent: Vec::new(),

@@ -179,7 +179,9 @@ fn readiness(
     open.may(rights::POLL)?;
     Ok(match &open.what {
         OpenDescriptor::Device(DeviceFile::Input) if write => return Err(errno::BADF.into()),
-        OpenDescriptor::Device(DeviceFile::Log) if !write => return Err(errno::BADF.into()),
+        OpenDescriptor::Device(DeviceFile::Stdout | DeviceFile::Log) if !write => {
+            return Err(errno::BADF.into());
+        }
         OpenDescriptor::Device(DeviceFile::Input) => {
             let state = caller.data();
             match streams::stdin_waits(state) {

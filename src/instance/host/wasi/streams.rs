@@ -1,5 +1,5 @@
 //! WASI: reading, writing and moving within what is open, whatever that is. stdin is the call's input, and
-//! what comes later for a rank whose job is typed to; stdout and stderr go to the call's log.
+//! what comes later for a rank whose job is typed to; stderr goes to the call's log.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::descriptors::{OpenDescriptor, OpenFile, flags, rights};
 use super::errors::{WasiFailure, WasiResult, answer, errno};
 use super::files::wait;
 use super::poll::MAX_SLEEP;
-use super::{Ahead, MODULE, of};
+use super::{Ahead, MODULE, of, stdout};
 use crate::instance::files::SpaceFile;
 use crate::instance::files::made::DeviceFile;
 use crate::instance::host::{guest, sockets, waits};
@@ -226,7 +226,9 @@ async fn read_piece(
             rand::rng().fill_bytes(into);
             into.len()
         }
-        OpenDescriptor::Device(DeviceFile::Log) => return Err(errno::BADF.into()),
+        OpenDescriptor::Device(DeviceFile::Stdout | DeviceFile::Log) => {
+            return Err(errno::BADF.into());
+        }
         OpenDescriptor::Root | OpenDescriptor::Folder(_) => return Err(errno::ISDIR.into()),
         OpenDescriptor::Socket(_) => return Err(errno::BADF.into()),
     })
@@ -248,8 +250,10 @@ async fn write(
             None => sockets::write(caller, socket, buffers, told).await,
         };
     }
-    let is_stream =
-        matches!(open.what, OpenDescriptor::Device(DeviceFile::Log) | OpenDescriptor::Pipe(_));
+    let is_stream = matches!(
+        open.what,
+        OpenDescriptor::Device(DeviceFile::Stdout | DeviceFile::Log) | OpenDescriptor::Pipe(_)
+    );
     if at.is_some() && is_stream {
         return Err(errno::SPIPE.into());
     }
@@ -310,6 +314,9 @@ async fn write_piece(
             return Ok((copy.len(), bytes.len()));
         }
         (OpenDescriptor::Pipe(pipe), _) => return Ok((0, pipe.write(bytes)?)),
+        (OpenDescriptor::Device(DeviceFile::Stdout), _) => {
+            stdout::write(caller.data_mut(), bytes).map_err(wasmtime::Error::new)?;
+        }
         (OpenDescriptor::Device(DeviceFile::Log), _) => {
             caller.data_mut().write_log(bytes).map_err(wasmtime::Error::new)?;
         }
@@ -332,7 +339,7 @@ fn seek(
     let size = match &open.what {
         OpenDescriptor::File(file) => file.copy.len(),
         OpenDescriptor::Text(_, text) => text.len() as u64,
-        OpenDescriptor::Device(DeviceFile::Input | DeviceFile::Log)
+        OpenDescriptor::Device(DeviceFile::Input | DeviceFile::Stdout | DeviceFile::Log)
         | OpenDescriptor::Pipe(_)
         | OpenDescriptor::Socket(_) => return Err(errno::SPIPE.into()),
         OpenDescriptor::Device(_) => 0,

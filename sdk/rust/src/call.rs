@@ -1,0 +1,102 @@
+//! The input and output of this call, and the calls that it makes.
+
+use std::time::Duration;
+
+use crate::error::{check, Result};
+use crate::host;
+
+/// The input of this call. It can also be read from stdin.
+pub fn input() -> Vec<u8> {
+    // SAFETY: the host fills the vector, and no more. Neither import fails.
+    unsafe {
+        let mut input = vec![0; host::input_size() as usize];
+        host::input_read(input.as_mut_ptr(), input.len());
+        input
+    }
+}
+
+/// Makes these bytes the output of this call; the last ones count. More than the function's limit
+/// (64 MiB unless set at upload) end the call.
+pub fn set_output(output: impl AsRef<[u8]>) -> Result<()> {
+    let output = output.as_ref();
+    // SAFETY: the host reads the slice.
+    check(unsafe { host::output_write(output.as_ptr(), output.len()) }).map(drop)
+}
+
+/// Calls a function of the same user, which starts at once, here or on another node.
+/// Errors: `NotFound`; `Full` when no node has room; `Limit` and `Quota` for too many calls.
+pub fn chain(name: &str, input: impl AsRef<[u8]>) -> Result<Call> {
+    let input = input.as_ref();
+    // SAFETY: the host reads both slices.
+    Call::new(unsafe { host::chain_name(name.as_ptr(), name.len(), input.as_ptr(), input.len()) })
+}
+
+/// Calls a function as an MPI job of 1 to 4096 ranks. Input and output are those of rank 0.
+pub fn chain_mpi(name: &str, ranks: u32, input: impl AsRef<[u8]>) -> Result<Call> {
+    let input = input.as_ref();
+    // SAFETY: the host reads both slices.
+    Call::new(unsafe {
+        host::chain_mpi(name.as_ptr(), name.len(), ranks, input.as_ptr(), input.len())
+    })
+}
+
+/// Waits until one of the calls has ended, however it did, and returns that one.
+/// Errors: `TimedOut`; `InvalidArgument` without any call.
+pub fn wait_any(calls: &[Call], timeout: Option<Duration>) -> Result<Call> {
+    // SAFETY: the host reads the slice, and a `Call` is laid out as its number.
+    Call::new(unsafe { host::await_any(calls.as_ptr().cast(), calls.len(), host::millis(timeout)) })
+}
+
+/// A call that this one made. If nobody waits for it, it runs on until the deadline of its tree.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[repr(transparent)]
+pub struct Call(u32);
+
+impl Call {
+    fn new(returned: i32) -> Result<Self> {
+        check(returned).map(|id| Self(id as u32))
+    }
+
+    /// Waits for its end, and returns its exit code.
+    /// Errors: `Failed`, `Limit`, `HostLost`, `TimedOut`, `Cancelled`; [`Call::failure`] says more.
+    pub fn wait(self) -> Result<u8> {
+        self.wait_for(None)
+    }
+
+    /// The same, but `TimedOut` if it still runs after so long.
+    pub fn wait_timeout(self, timeout: Duration) -> Result<u8> {
+        self.wait_for(Some(timeout))
+    }
+
+    fn wait_for(self, timeout: Option<Duration>) -> Result<u8> {
+        // SAFETY: no memory is named.
+        check(unsafe { host::await_call(self.0, host::millis(timeout)) }).map(|code| code as u8)
+    }
+
+    /// Waits for its end, and returns its output, whatever its exit code. Errors as [`Call::wait`].
+    pub fn output(self) -> Result<Vec<u8>> {
+        // SAFETY: the host fills the vector, and no more.
+        unsafe {
+            let mut output = vec![0; check(host::output_size(self.0))? as usize];
+            check(host::output_read(self.0, output.as_mut_ptr(), output.len()))?;
+            Ok(output)
+        }
+    }
+
+    /// Ends it and all calls below it, unless it has ended.
+    pub fn cancel(self) -> Result<()> {
+        // SAFETY: no memory is named.
+        check(unsafe { host::cancel(self.0) }).map(drop)
+    }
+
+    /// What went wrong with it, for people; `None` while it runs, and if nothing did.
+    pub fn failure(self) -> Option<String> {
+        // SAFETY: the host fills the vector, and no more.
+        let text = unsafe {
+            let mut text = vec![0; check(host::error_size(self.0)).ok()? as usize];
+            check(host::error_read(self.0, text.as_mut_ptr(), text.len())).ok()?;
+            text
+        };
+        (!text.is_empty()).then(|| String::from_utf8_lossy(&text).into_owned())
+    }
+}

@@ -1,0 +1,25 @@
+//! What a function asks of faasm: its input and output, calls to other functions, state and locks.
+//!
+//! A function is a program for `wasm32-wasip1`. Each call runs its `main` in a fresh instance, and
+//! its exit code is the call's result. Arguments, environment, files and clocks are those of `std`.
+//!
+//! ```
+//! fn main() -> faasm::Result<()> {
+//!     let call = faasm::chain("other", faasm::input())?;
+//!     faasm::set_output(call.output()?)
+//! }
+//! ```
+#![warn(missing_docs, clippy::undocumented_unsafe_blocks)]
+
+mod call;
+mod error;
+mod host;
+mod lock;
+mod mapping;
+mod state;
+
+pub use call::{chain, chain_mpi, input, set_output, wait_any, Call};
+pub use error::{Error, Result};
+pub use lock::{Lock, LockGuard};
+pub use mapping::Mapping;
+pub use state::Value;

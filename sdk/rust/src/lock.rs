@@ -1,0 +1,73 @@
+//! Locks of keys.
+
+use std::mem::ManuallyDrop;
+use std::time::Duration;
+
+use crate::error::{check, Result};
+use crate::host;
+
+/// The lock of a key: many readers or one writer, in the order in which they asked.
+///
+/// Locking fails with `TimedOut`, or with `Deadlock` when the wait would never end.
+#[derive(Debug, Clone, Copy)]
+#[must_use = "nothing is locked before `read` or `write`"]
+pub struct Lock<'a> {
+    key: &'a str,
+    scope: u32,
+    timeout: Option<Duration>,
+}
+
+impl<'a> Lock<'a> {
+    pub(crate) fn new(key: &'a str, scope: u32) -> Self {
+        Self { key, scope, timeout: None }
+    }
+
+    /// Waits at most so long; zero takes only a lock that is free.
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout: Some(timeout), ..self }
+    }
+
+    /// Takes it together with other readers.
+    pub fn read(self) -> Result<LockGuard<'a>> {
+        self.take(self.scope)
+    }
+
+    /// Takes it alone.
+    pub fn write(self) -> Result<LockGuard<'a>> {
+        self.take(self.scope | host::LOCK_WRITE)
+    }
+
+    fn take(self, what: u32) -> Result<LockGuard<'a>> {
+        let Self { key, timeout, .. } = self;
+        // SAFETY: the host reads the key.
+        check(unsafe { host::state_lock(key.as_ptr(), key.len(), what, host::millis(timeout)) })?;
+        Ok(LockGuard { key, what })
+    }
+}
+
+/// Holds a lock until it is dropped, or the call ends.
+#[derive(Debug)]
+#[must_use = "dropping it unlocks"]
+pub struct LockGuard<'a> {
+    key: &'a str,
+    what: u32,
+}
+
+impl LockGuard<'_> {
+    /// Unlocks, and reports `LockLost` if this node was cut off meanwhile.
+    pub fn unlock(self) -> Result<()> {
+        ManuallyDrop::new(self).release()
+    }
+
+    fn release(&self) -> Result<()> {
+        // SAFETY: the host reads the key.
+        check(unsafe { host::state_unlock(self.key.as_ptr(), self.key.len(), self.what) }).map(drop)
+    }
+}
+
+impl Drop for LockGuard<'_> {
+    fn drop(&mut self) {
+        // A lock that was lost has made every write under it fail already.
+        let _lost = self.release();
+    }
+}

@@ -1,0 +1,111 @@
+//! A node's copy of a value, in the memory of this instance.
+
+use std::alloc::{GlobalAlloc, Layout, System};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::Once;
+
+use crate::error::Result;
+use crate::host;
+
+thread_local! {
+    /// How many mappings begin at each address. The host returns one pointer for one range however
+    /// often it is asked, and the first release would take it from all.
+    static USERS: RefCell<BTreeMap<*mut u8, usize>> = RefCell::default();
+}
+
+/// Memory that all instances on this node share: what one writes, the others read at once.
+///
+/// It is not a slice, since others change it at any time. Locks make reads and writes consistent.
+#[derive(Debug)]
+pub struct Mapping {
+    start: *mut u8,
+    len: usize,
+}
+
+impl Mapping {
+    /// `map` asks the host for an address and a length.
+    pub(crate) fn new(map: impl FnOnce() -> Result<(u64, usize)>) -> Result<Self> {
+        static CLAIMED: Once = Once::new();
+        CLAIMED.call_once(claim_heap);
+        let (address, len) = map()?;
+        let start = address as usize as *mut u8;
+        USERS.with(|users| *users.borrow_mut().entry(start).or_default() += 1);
+        Ok(Self { start, len })
+    }
+
+    /// Its length in bytes.
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Whether it has no bytes.
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// Its first byte, to compute in place; valid until this is dropped.
+    pub fn as_ptr(&self) -> *mut u8 {
+        self.start
+    }
+
+    /// Copies bytes out of it. Panics if they pass its end.
+    pub fn read(&self, offset: usize, into: &mut [u8]) {
+        // SAFETY: `range` checks that the bytes are mapped.
+        unsafe { self.range(offset, into.len()).copy_to(into.as_mut_ptr(), into.len()) }
+    }
+
+    /// Copies bytes into it. Panics if they pass its end.
+    pub fn write(&self, offset: usize, bytes: &[u8]) {
+        // SAFETY: `range` checks that the bytes are mapped, and no reference to them is handed out.
+        unsafe { self.range(offset, bytes.len()).copy_from(bytes.as_ptr(), bytes.len()) }
+    }
+
+    /// A copy of all of it.
+    pub fn to_vec(&self) -> Vec<u8> {
+        let mut bytes = vec![0; self.len];
+        self.read(0, &mut bytes);
+        bytes
+    }
+
+    fn range(&self, offset: usize, len: usize) -> *mut u8 {
+        let fits = offset <= self.len && len <= self.len - offset;
+        assert!(fits, "{len} bytes at {offset} pass the end of a mapping of {}", self.len);
+        self.start.wrapping_add(offset)
+    }
+}
+
+impl Drop for Mapping {
+    fn drop(&mut self) {
+        // The table is gone only when the call ends, which releases everything.
+        let _ended = USERS.try_with(|users| {
+            let mut users = users.borrow_mut();
+            match users.get_mut(&self.start) {
+                Some(count) if *count > 1 => *count -= 1,
+                _ => {
+                    users.remove(&self.start);
+                    // SAFETY: no other mapping has this pointer. The host counts it once for each
+                    // length that it was asked for.
+                    while unsafe { host::state_release(self.start) } == 0 {}
+                }
+            }
+        });
+    }
+}
+
+/// Some libcs take all memory that there is at their first `malloc`, so the host maps nothing before
+/// it knows that this is past.
+fn claim_heap() {
+    let layout = Layout::new::<u8>();
+    // SAFETY: one byte is allocated, written and freed. The volatile write keeps the compiler from
+    // removing the allocation.
+    unsafe {
+        let first = System.alloc(layout);
+        if first.is_null() {
+            std::alloc::handle_alloc_error(layout);
+        }
+        first.write_volatile(0);
+        System.dealloc(first, layout);
+        host::heap_claimed();
+    }
+}

@@ -1,0 +1,20 @@
+// Each call runs main in a fresh instance. $(faasm sdk)/include/faasm.h has all that it may call.
+#include <faasm.h>
+
+#include <cstdio>
+#include <string>
+
+int main()
+{
+    size_t len;
+    const uint8_t *bytes = read_call_input(&len);
+    if (bytes == nullptr)
+        return 1;
+    // What a function prints goes to the log of its call.
+    std::printf("%zu bytes of input\n", len);
+
+    const std::string input(bytes, bytes + len);
+    const std::string name = input.substr(0, input.find_first_of("\r\n"));
+    const std::string greeting = "Hello, " + (name.empty() ? "world" : name) + "!\n";
+    return write_call_output(greeting.data(), greeting.size()) < 0;
+}

@@ -1,0 +1,93 @@
+//! `faasm completion` and `faasm man`, both made from the definition of the command line.
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Command};
+use clap_complete::Shell;
+use clap_mangen::Man;
+use clap_mangen::roff::{Roff, roman};
+
+use super::exit::{CliError, ExitCodes};
+use super::out;
+
+/// Arguments of `faasm completion`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  faasm completion bash > ~/.local/share/bash-completion/completions/faasm
+  faasm completion zsh > \"${fpath[1]}/_faasm\"
+  faasm completion fish > ~/.config/fish/completions/faasm.fish")]
+pub struct CompletionArgs {
+    /// The shell.
+    #[arg(ignore_case = true)]
+    shell: Shell,
+}
+
+/// Arguments of `faasm man`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  faasm man cluster up | man -l -
+  faasm man --dir ~/.local/share/man/man1")]
+pub struct ManArgs {
+    /// The command whose page is printed [default: faasm itself].
+    command: Vec<String>,
+    /// Write its page and those of all commands below it into this folder.
+    #[arg(long, value_name = "FOLDER")]
+    dir: Option<PathBuf>,
+}
+
+/// Prints the script that completes commands and options.
+pub fn completion(mut root: Command, args: &CompletionArgs) -> Result<(), CliError> {
+    let mut script = Vec::new();
+    clap_complete::generate(args.shell, &mut root, "faasm", &mut script);
+    out::bytes(&script)
+}
+
+/// Prints a man page, or writes many.
+pub fn man(root: Command, args: &ManArgs) -> Result<(), CliError> {
+    let mut root = root.disable_help_subcommand(true);
+    root.build();
+    let command = args.command.iter().try_fold(&root, |above, name| above.find_subcommand(name));
+    let command = command.ok_or_else(|| {
+        let message = format!("there is no command {}: see `faasm help`", args.command.join(" "));
+        CliError::new(ExitCodes::Usage, message)
+    })?;
+    match &args.dir {
+        Some(folder) => {
+            write_pages(command, folder).map_err(|error| CliError::file(folder, &error))
+        }
+        None => out::bytes(&page(command).map_err(|error| CliError::local(error.to_string()))?),
+    }
+}
+
+fn write_pages(command: &Command, folder: &Path) -> std::io::Result<()> {
+    std::fs::create_dir_all(folder)?;
+    let name = command.get_display_name().unwrap_or(command.get_name());
+    std::fs::write(folder.join(format!("{name}.1")), page(command)?)?;
+    let mut shown = command.get_subcommands().filter(|below| !below.is_hide_set());
+    shown.try_for_each(|below| write_pages(below, folder))
+}
+
+fn page(command: &Command) -> std::io::Result<Vec<u8>> {
+    let mut page = Vec::new();
+    // The library would fill the lines of the examples into one paragraph.
+    Man::new(command.clone().after_help(None::<&str>))
+        .source(concat!("faasm ", env!("CARGO_PKG_VERSION")))
+        .manual("faasm manual")
+        .render(&mut page)?;
+    let mut notes = Roff::new();
+    notes.control("SH", ["NOTES"]);
+    for line in command.get_after_help().map(ToString::to_string).unwrap_or_default().lines() {
+        match line {
+            "" => notes.control("PP", []),
+            "Example:" | "Examples:" => notes.control("SS", ["Examples"]),
+            _ if line.starts_with(' ') => {
+                notes.control("nf", []).text([roman(line)]).control("fi", [])
+            }
+            _ => notes.text([roman(line)]),
+        };
+    }
+    notes.to_writer(&mut page)?;
+    Ok(page)
+}

@@ -1,0 +1,90 @@
+//! A cluster of one node inside this process, for `faasm run` and `faasm dev`.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use tokio::runtime::Runtime;
+
+use super::home::NodeDirectory;
+use super::listen::ListenAddresses;
+use super::{bootstrap, control_runtime, raise_file_limit};
+use crate::cli::GlobalArgs;
+use crate::cli::client::{ClientRequest, ClusterClient};
+use crate::cli::exit::CliError;
+use crate::cli::progress::Progress;
+use crate::cli::sdk::cache::ScratchFolder;
+use crate::config::{NodeConfig, NodeOptions};
+use crate::node::Node;
+
+/// Longest time until it takes calls: it has only itself to elect.
+const READY: Duration = Duration::from_secs(30);
+/// Pause between two looks whether it does.
+const LOOK: Duration = Duration::from_millis(10);
+/// Longest time for its stop. Nothing that it could lose is kept anyway.
+const STOP: Duration = Duration::from_millis(200);
+
+/// A node on free ports of loopback. Its functions, state and files end when this is dropped.
+pub struct EmbeddedNode {
+    running: Option<(Runtime, Node)>,
+    folder: ScratchFolder,
+}
+
+impl EmbeddedNode {
+    /// Starts it, and waits until it takes calls.
+    pub fn start() -> Result<Self, CliError> {
+        let _progress = Progress::step("starting a node");
+        let folder = ScratchFolder::new()?;
+        let free = Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+        let listen = ListenAddresses { listen: None, http: free, quic: free };
+        let data_dir = folder.path().to_owned();
+        let (cluster, node) = bootstrap::make(&NodeDirectory::new(&data_dir), "faasm", &listen)?;
+        let config = NodeConfig { cluster, node, data_dir, options: NodeOptions::default() };
+        raise_file_limit();
+        let runtime = control_runtime()?;
+        let node = runtime.block_on(Node::start(config));
+        let node = node.map_err(|error| CliError::local(format!("no node starts: {error:#}")))?;
+
+        let client = ClusterClient::find(&globals(folder.path())?)?;
+        let deadline = Instant::now() + READY;
+        while let Err(error) = client.ask(ClientRequest::get("/readyz")) {
+            if Instant::now() > deadline {
+                return Err(CliError::local(format!("the node does not get ready: {error}")));
+            }
+            runtime.block_on(async { tokio::time::sleep(LOOK).await });
+        }
+        Ok(Self { running: Some((runtime, node)), folder })
+    }
+
+    /// Its data directory, by which clients find it.
+    pub fn data_dir(&self) -> &Path {
+        self.folder.path()
+    }
+
+    /// What names it to a command.
+    pub fn globals(&self) -> Result<GlobalArgs, CliError> {
+        globals(self.data_dir())
+    }
+}
+
+/// Names token and authority too: those in the environment are of another cluster.
+fn globals(data_dir: &Path) -> Result<GlobalArgs, CliError> {
+    let home = NodeDirectory::new(data_dir);
+    let file = home.admin_token();
+    let token = std::fs::read_to_string(&file).map_err(|error| CliError::file(&file, &error))?;
+    Ok(GlobalArgs {
+        data_dir: Some(data_dir.to_owned()),
+        token: Some(token.trim().to_owned()),
+        ca: Some(home.certs().join("ca.pem")),
+        ..GlobalArgs::default()
+    })
+}
+
+impl Drop for EmbeddedNode {
+    fn drop(&mut self) {
+        let Some((runtime, node)) = self.running.take() else { return };
+        let stopping = async { tokio::time::timeout(STOP, node.stop(Duration::ZERO)).await };
+        let _late = runtime.block_on(stopping);
+        runtime.shutdown_background();
+    }
+}

@@ -1,0 +1,130 @@
+//! `faasm build`: from a project to its module.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output, Stdio};
+use std::time::Instant;
+
+use clap::Args;
+use serde::Deserialize;
+
+use super::manifest::{BuildRecipe, MANIFEST, Project};
+use crate::cli::exit::CliError;
+use crate::cli::progress::Progress;
+use crate::cli::sdk::cache::ScratchFolder;
+use crate::cli::table::size;
+use crate::cli::upload::request::read_module;
+use crate::cli::{GlobalArgs, out, sdk};
+
+/// Arguments of `faasm build`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+A project is a folder with sources in C or C++, a Cargo.toml, or a faasm.toml that names a command.
+
+Examples:
+  faasm build
+  faasm build hello.c -o greeter.wasm")]
+pub struct BuildArgs {
+    /// A project's folder, or one source [default: the project that this folder is in].
+    path: Option<PathBuf>,
+    /// Where to put the module [default: NAME.wasm beside the sources].
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
+}
+
+/// Builds a project, and says where its module is.
+pub fn run(globals: &GlobalArgs, args: &BuildArgs) -> Result<(), CliError> {
+    let project = Project::find(args.path.as_deref())?;
+    let begun = Instant::now();
+    let module = module(&project)?;
+    let here = std::env::current_dir().unwrap_or_default();
+    let path = args.output.as_ref().unwrap_or(&project.module);
+    std::fs::write(path, &module).map_err(|error| CliError::file(path, &error))?;
+    let path = path.strip_prefix(here).unwrap_or(path).to_string_lossy();
+    match globals.json {
+        true => out::json(&serde_json::json!({ "module": path, "size": module.len() })),
+        false => out::line(format_args!(
+            "built {path}: {} in {:.1}s",
+            size(module.len() as u64),
+            begun.elapsed().as_secs_f64()
+        )),
+    }
+}
+
+/// Builds a project, and returns its module. What the tools say goes to stderr.
+pub fn module(project: &Project) -> Result<Vec<u8>, CliError> {
+    match &project.recipe {
+        BuildRecipe::Prebuilt => read_module(&project.module),
+        BuildRecipe::Clang(sources) => clang(project, sources),
+        BuildRecipe::Cargo => cargo(project),
+        BuildRecipe::Shell(line) => shell(project, line),
+    }
+}
+
+fn clang(project: &Project, sources: &[PathBuf]) -> Result<Vec<u8>, CliError> {
+    let scratch = ScratchFolder::new()?;
+    let module = scratch.path().join(format!("{}.wasm", project.name.name));
+    let wrapper = if project.ranks.is_some() { "sdk/c/faasm-mpicc" } else { "sdk/c/faasm-cc" };
+    let mut command = sdk::script(wrapper)?;
+    command.args(console::colors_enabled_stderr().then_some("-fcolor-diagnostics"));
+    // The name of a file is not to be read as an option.
+    command.args(sources.iter().map(|source| Path::new(".").join(source)));
+    command.args(project.root.join("include").is_dir().then_some("-Iinclude"));
+    command.args(&project.flags).arg("-o").arg(&module);
+    let _progress = Progress::step(format!("compiling {}", project.name.name));
+    finish(project, &mut command)?;
+    read_module(&module)
+}
+
+/// A line that cargo prints with `--message-format json`, if it is about a program.
+#[derive(Deserialize)]
+struct CargoArtifact {
+    executable: PathBuf,
+}
+
+fn cargo(project: &Project) -> Result<Vec<u8>, CliError> {
+    let mut command = sdk::script("sdk/faasm-cargo")?;
+    command.args(["build", "--release", "--message-format", "json-render-diagnostics"]);
+    let messages = finish(project, command.args(&project.flags).stderr(Stdio::inherit()))?;
+    let lines = messages.split(|byte| *byte == b'\n');
+    let programs: Vec<CargoArtifact> =
+        lines.filter_map(|line| serde_json::from_slice(line).ok()).collect();
+    match &programs[..] {
+        [program] => read_module(&program.executable),
+        [] => Err(CliError::local("cargo built no program: a function needs a src/main.rs")),
+        _ => Err(CliError::local(format!(
+            "cargo built {} programs: choose one with flags = [\"--bin\", \"NAME\"] under [build] \
+             in {MANIFEST}",
+            programs.len()
+        ))),
+    }
+}
+
+fn shell(project: &Project, line: &str) -> Result<Vec<u8>, CliError> {
+    let sdk = sdk::files::unpacked()?.join("sdk/c");
+    let mpi = if project.ranks.is_some() { "mpi" } else { "" };
+    let mut command = Command::new("sh");
+    command.args(["-c", line]).stdout(std::io::stderr()).stderr(Stdio::inherit());
+    command.env("CC", sdk.join(format!("faasm-{mpi}cc")));
+    command.env("CXX", sdk.join(format!("faasm-{mpi}c++")));
+    finish(project, &mut command)?;
+    if !project.module.exists() {
+        return Err(CliError::local(format!(
+            "the build command did not make {}: name what it makes with module = \"FILE\" under \
+             [build] in {MANIFEST}",
+            project.module.display()
+        )));
+    }
+    read_module(&project.module)
+}
+
+/// Runs a tool to its end, and returns its stdout. stdin is left for the function.
+fn finish(project: &Project, command: &mut Command) -> Result<Vec<u8>, CliError> {
+    let ended = command.current_dir(&project.root).stdin(Stdio::null()).output();
+    let Output { status, stdout, stderr } =
+        ended.map_err(|error| sdk::not_started(command, &error))?;
+    out::stderr(&stderr);
+    match status.success() {
+        true => Ok(stdout),
+        false => Err(CliError::local(format!("the build of {} failed", project.name.name))),
+    }
+}

@@ -1,0 +1,115 @@
+//! The logs of the calls that others make to the function of `faasm dev`.
+
+use std::collections::HashSet;
+use std::io::{BufRead, BufReader, Read};
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use crate::api::calls::{CallView, CallsView};
+use crate::calls::MAX_DEADLINE;
+use crate::cli::client::{ClientRequest, ClusterClient};
+use crate::cli::exit::CliError;
+use crate::cli::out;
+use crate::id::FunctionKey;
+
+/// Pause between two lists of calls; each is put together from all nodes.
+const POLL: Duration = Duration::from_millis(500);
+/// Longest wait for a list: saves are not noticed meanwhile.
+const LISTING: Duration = Duration::from_secs(2);
+/// The newest calls that are looked at. Nobody reads more.
+const NEWEST: usize = 100;
+/// Most logs that are followed at once; others wait.
+const MAX_FOLLOWED: usize = 16;
+/// Longer lines are broken, in bytes.
+const MAX_LINE: u64 = 64 << 10;
+
+/// Finds new calls of a function, and prints their logs on stderr, each line behind its call.
+pub struct CallLogs {
+    client: Arc<ClusterClient>,
+    function: Option<FunctionKey>,
+    seen: HashSet<String>,
+    skips_next: bool,
+    followers: Vec<JoinHandle<()>>,
+    polled: Instant,
+}
+
+impl CallLogs {
+    /// Follows nothing yet.
+    pub fn new(client: ClusterClient) -> Self {
+        Self {
+            client: Arc::new(client),
+            function: None,
+            seen: HashSet::new(),
+            skips_next: false,
+            followers: Vec::new(),
+            polled: Instant::now(),
+        }
+    }
+
+    /// Follows the calls of this function that are made from now on.
+    pub fn follow(&mut self, function: &FunctionKey) {
+        self.function = Some(function.clone());
+        self.seen.extend(self.list().unwrap_or_default());
+    }
+
+    /// The next call shows its log by itself.
+    pub fn skip_next(&mut self) {
+        self.skips_next = true;
+    }
+
+    /// Looks for new calls, if that is due. A cluster that does not answer is asked again next time.
+    pub fn poll(&mut self) {
+        if self.polled.elapsed() < POLL {
+            return;
+        }
+        self.polled = Instant::now();
+        let Some(calls) = self.list() else { return };
+        if self.seen.len() > 10 * NEWEST {
+            self.seen.retain(|call| calls.contains(call));
+        }
+        self.followers.retain(|follower| !follower.is_finished());
+        for call in calls {
+            let is_new = self.followers.len() < MAX_FOLLOWED && self.seen.insert(call.clone());
+            if is_new && !std::mem::take(&mut self.skips_next) {
+                let client = self.client.clone();
+                self.followers.push(std::thread::spawn(move || show(&client, &call)));
+            }
+        }
+    }
+
+    /// The newest calls from outside, the oldest of them first.
+    fn list(&self) -> Option<Vec<String>> {
+        let path =
+            format!("/v1/calls?phase=all&limit={NEWEST}&function={}", self.function.as_ref()?);
+        let request = ClientRequest { within: LISTING, ..ClientRequest::get(&path) };
+        let calls = self.client.json::<CallsView>(request).ok()?.calls.into_iter().rev();
+        Some(calls.filter(|call| call.call == call.root).map(|call| call.call).collect())
+    }
+}
+
+fn show(client: &ClusterClient, call: &str) {
+    let tag = format!("[{call:.8}]");
+    let ending = match print_log(client, call, &tag) {
+        Ok(CallView { error: Some(error), .. }) => {
+            format!("failed: {}: {}", error.code, error.detail)
+        }
+        Ok(CallView { result: Some(result), .. }) => format!("ended with {result}"),
+        Ok(_) => "goes on".to_owned(),
+        Err(error) => format!("cannot be followed: {error}"),
+    };
+    out::note(format_args!("{tag} call {call} {ending}"));
+}
+
+/// Prints a log to its end; returns the call's record.
+fn print_log(client: &ClusterClient, call: &str, tag: &str) -> Result<CallView, CliError> {
+    let path = format!("/v1/calls/{call}/logs?follow");
+    let log = client.open(ClientRequest { within: MAX_DEADLINE, ..ClientRequest::get(&path) })?;
+    let mut log = BufReader::new(log.body);
+    let mut line = Vec::new();
+    while log.by_ref().take(MAX_LINE).read_until(b'\n', &mut line).is_ok_and(|count| count > 0) {
+        out::note(format_args!("{tag} {}", String::from_utf8_lossy(&line).trim_end()));
+        line.clear();
+    }
+    client.json(ClientRequest::get(&format!("/v1/calls/{call}?wait=5s")))
+}

@@ -1,0 +1,150 @@
+//! `faasm dev`: `faasm run` on each save.
+
+use std::path::PathBuf;
+use std::process::{Child, Stdio};
+use std::time::{Duration, Instant};
+
+use clap::Args;
+
+use super::build;
+use super::call_logs::CallLogs;
+use super::manifest::{BuildRecipe, Project};
+use super::run::RunArgs;
+use super::sources::SourceWatch;
+use super::target::TargetCluster;
+use crate::cli::client::ClusterClient;
+use crate::cli::cluster::interrupt::InterruptSignal;
+use crate::cli::exit::CliError;
+use crate::cli::{GlobalArgs, hint, out, sdk};
+use crate::id::FunctionKey;
+
+/// Pause between two looks at the sources.
+const LOOK: Duration = Duration::from_millis(150);
+
+/// Arguments of `faasm dev`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+It chooses the cluster as `faasm run` does; a temporary node keeps its state and files until Ctrl-C.
+After a build that fails the version before stays. The logs of calls that others make are shown too.
+
+Examples:
+  faasm dev --input Ada
+  faasm dev --no-call")]
+pub struct DevArgs {
+    /// Only build and upload; do not call each new version.
+    #[arg(long)]
+    no_call: bool,
+    #[command(flatten)]
+    run: RunArgs,
+}
+
+/// Follows a project until SIGINT or SIGTERM.
+pub fn run(globals: &GlobalArgs, args: &DevArgs) -> Result<(), CliError> {
+    let project = args.run.project()?;
+    let interrupt = InterruptSignal::watch()?;
+    let target = TargetCluster::choose(globals, args.run.temporary)?;
+    let logs = CallLogs::new(ClusterClient::find(&target.globals)?);
+    let mut session = DevSession { args, project, call: None, logs, target };
+    session.announce()?;
+
+    let mut watch = SourceWatch::default();
+    let mut is_due = true;
+    // A single file may be in any folder, with anything below it.
+    let is_deep = !args.run.path.as_ref().is_some_and(|path| path.is_file())
+        || matches!(session.project.recipe, BuildRecipe::Cargo | BuildRecipe::Shell(_));
+    while !interrupt.wait(LOOK) {
+        // Editors save in several steps: the build waits for a look that finds nothing new.
+        if watch.has_changed(&session.project.root, is_deep, &session.named_files())? {
+            is_due = true;
+        } else if std::mem::take(&mut is_due)
+            && let Err(error) = session.renew()
+        {
+            out::note(format_args!("faasm: error: {error}\nfaasm: waiting for the next save"));
+        }
+        session.show_calls();
+    }
+    Ok(())
+}
+
+struct DevSession<'a> {
+    args: &'a DevArgs,
+    project: Project,
+    call: Option<CallProcess>,
+    logs: CallLogs,
+    target: TargetCluster,
+}
+
+impl DevSession<'_> {
+    fn announce(&self) -> Result<(), CliError> {
+        let function = self.project.function(&self.target.client)?;
+        out::note(format_args!("faasm: watching {}; Ctrl-C ends", self.project.root.display()));
+        let invoke = match self.project.ranks {
+            Some(ranks) => format!("mpirun -n {ranks} {function}"),
+            None => format!("invoke {function}"),
+        };
+        let line = match &self.target.embedded {
+            Some(node) => format!("faasm --data-dir {} {invoke}", hint::quote(node.data_dir())),
+            None => hint::command(&invoke),
+        };
+        out::note(format_args!("faasm: call it with: {line}"));
+        if let Some(base) = self.target.client.in_turn().next() {
+            out::note(format_args!("faasm: or by POST to {base}/v1/functions/{function}/invoke"));
+        }
+        Ok(())
+    }
+
+    /// What is watched wherever it is, and whatever it is called.
+    fn named_files(&self) -> Vec<PathBuf> {
+        let project = &self.project;
+        let mut files = match &project.recipe {
+            BuildRecipe::Prebuilt => vec![project.module.clone()],
+            BuildRecipe::Clang(sources) => {
+                sources.iter().map(|file| project.root.join(file)).collect()
+            }
+            BuildRecipe::Cargo | BuildRecipe::Shell(_) => Vec::new(),
+        };
+        files.extend(self.args.run.call.input_file.clone());
+        files
+    }
+
+    fn renew(&mut self) -> Result<(), CliError> {
+        let begun = Instant::now();
+        self.call = None;
+        self.project = self.args.run.project()?;
+        let module = build::module(&self.project)?;
+        let function = self.args.run.upload(&self.project, &module, &self.target)?;
+        self.logs.follow(&function);
+        let seconds = begun.elapsed().as_secs_f64();
+        out::note(format_args!("faasm: built and uploaded {function} in {seconds:.1}s"));
+        if self.args.no_call { Ok(()) } else { self.start_call(&function) }
+    }
+
+    fn start_call(&mut self, function: &FunctionKey) -> Result<(), CliError> {
+        let mut command = self.target.command();
+        command.args(self.args.run.call_line(&self.project, function)).stdin(Stdio::null());
+        let child = command.spawn().map_err(|error| sdk::not_started(&command, &error))?;
+        self.call = Some(CallProcess(child));
+        self.logs.skip_next();
+        Ok(())
+    }
+
+    fn show_calls(&mut self) {
+        let ended = self.call.as_mut().and_then(|call| call.0.try_wait().ok()?);
+        if let Some(code) = ended.and_then(|status| status.code()) {
+            self.call = None;
+            out::note(format_args!("faasm: ended with {code}; waiting for the next save"));
+        }
+        if !self.args.run.call.quiet {
+            self.logs.poll();
+        }
+    }
+}
+
+/// The client of a call. Killing it cancels the call, so that a save also ends an endless loop.
+struct CallProcess(Child);
+
+impl Drop for CallProcess {
+    fn drop(&mut self) {
+        let _ended = self.0.kill().and_then(|()| self.0.wait());
+    }
+}

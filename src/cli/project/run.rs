@@ -1,0 +1,123 @@
+//! `faasm run`: builds, uploads and calls.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Parser};
+
+use super::build;
+use super::manifest::{MANIFEST, Project};
+use super::target::TargetCluster;
+use crate::cli::exit::{CliError, ExitCodes};
+use crate::cli::invoke::{self, CallArgs};
+use crate::cli::mpirun::{self, MpirunArgs};
+use crate::cli::upload::flags::FunctionFlags;
+use crate::cli::{GlobalArgs, hint, out};
+use crate::id::FunctionKey;
+
+/// Arguments of `faasm run`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+It runs on the cluster that is named, else on that of `faasm cluster up` if that is up, and the
+function stays there. Otherwise it runs on a temporary node inside this process, of which nothing
+stays. The output goes to stdout, what the function prints to stderr; its result is the exit code.
+
+Examples:
+  faasm run --input Ada
+  faasm run count.c --input-file text.txt -- --top 10
+  faasm run jacobi.c -n 8
+  faasm run sort.wasm --output stdout")]
+pub struct RunArgs {
+    /// A project's folder, one source, or a module [default: the project that this folder is in].
+    pub(super) path: Option<PathBuf>,
+    /// Run it as an MPI job of so many ranks [default: as in faasm.toml; 4 if it includes mpi.h].
+    #[arg(short = 'n', long, alias = "np", value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    ranks: Option<u32>,
+    /// Use a temporary node even if there is a cluster.
+    #[arg(long)]
+    pub(super) temporary: bool,
+    #[command(flatten)]
+    pub(super) call: CallArgs,
+    #[command(flatten, next_help_heading = "Upload")]
+    function: FunctionFlags,
+}
+
+#[derive(Parser)]
+struct JobLine {
+    #[command(flatten)]
+    args: MpirunArgs,
+}
+
+/// Runs a project; returns its result, for the exit code.
+pub fn run(globals: &GlobalArgs, args: &RunArgs) -> Result<u8, CliError> {
+    let project = args.project()?;
+    let module = build::module(&project)?;
+    let target = TargetCluster::choose(globals, args.temporary)?;
+    let function = args.upload(&project, &module, &target)?;
+    if target.embedded.is_some() {
+        hint::cluster_is_temporary();
+    } else if !args.call.quiet {
+        out::note(format_args!("faasm: uploaded {function} to the cluster"));
+    }
+    if project.ranks.is_none() {
+        return invoke::call(&target.client, &function, &args.call, globals.json);
+    }
+    let line = JobLine::try_parse_from(args.call_line(&project, &function));
+    let line = line.map_err(|error| CliError::new(ExitCodes::Usage, error.to_string()))?;
+    mpirun::run(&target.globals, &line.args)
+}
+
+impl RunArgs {
+    /// The project as it is now.
+    pub(super) fn project(&self) -> Result<Project, CliError> {
+        let mut project = Project::find(self.path.as_deref())?;
+        project.ranks = self.ranks.or(project.ranks);
+        if project.ranks.is_some() && (self.call.input.is_some() || self.call.policy.is_some()) {
+            let message = "an MPI job takes neither --input nor --policy: rank 0 reads stdin or \
+                           --input-file, and `faasm mpirun` has options that place ranks";
+            return Err(CliError::new(ExitCodes::Usage, message));
+        }
+        Ok(project)
+    }
+
+    /// Uploads its module. What is typed goes before what the project says.
+    pub(super) fn upload(
+        &self,
+        project: &Project,
+        module: &[u8],
+        target: &TargetCluster,
+    ) -> Result<FunctionKey, CliError> {
+        let mut request = project.upload_request()?;
+        self.function.apply(&mut request)?;
+        let function = project.function(&target.client)?;
+        request.send(&target.client, &function, module)?;
+        Ok(function)
+    }
+
+    /// The `invoke` or `mpirun` that makes the call.
+    pub(super) fn call_line(&self, project: &Project, function: &FunctionKey) -> Vec<OsString> {
+        let call = &self.call;
+        let [command, file, node, variable] = match project.ranks {
+            Some(_) => ["mpirun", "--stdin", "--hosts", "-x"],
+            None => ["invoke", "--input-file", "--node", "-e"],
+        };
+        let mut words = vec![command.to_owned()];
+        if let Some(ranks) = project.ranks {
+            words.extend([format!("--np={ranks}"), "--in-place".to_owned()]);
+            // Any other folder may be large, and none of the program's business.
+            words.extend(Path::new(MANIFEST).exists().then(|| "--folder".to_owned()));
+        } else if call.quiet {
+            words.push("--quiet".to_owned());
+        }
+        words.extend(call.input.iter().map(|text| format!("--input={text}")));
+        words.extend(call.policy.map(|policy| format!("--policy={policy}")));
+        words.extend(call.node.map(|id| format!("{node}={id}")));
+        words.extend(call.timeout.map(|time| format!("--timeout={}ms", time.as_millis())));
+        words.extend(call.environment.iter().map(|text| format!("{variable}={text}")));
+        let mut line: Vec<OsString> = words.into_iter().map(OsString::from).collect();
+        line.extend(call.input_file.iter().flat_map(|path| [OsString::from(file), path.into()]));
+        line.extend([function.to_string().into(), "--".into()]);
+        line.extend(call.args.iter().map(OsString::from));
+        line
+    }
+}

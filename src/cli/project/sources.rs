@@ -1,0 +1,147 @@
+//! Which files of a project are compiled, and whether one of them was saved.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use crate::cli::exit::{CliError, ExitCodes};
+
+/// Endings of what clang compiles.
+const COMPILED: &[&str] = &["c", "cc", "cpp", "cxx", "c++", "C"];
+/// Endings of what else builds read. Other files are not watched: builds and calls write some.
+const READ: &[&str] = &[
+    "h", "hh", "hpp", "hxx", "inc", "inl", "tpp", "rs", "toml", "go", "zig", "swift", "ts", "js",
+    "py", "wat", "mk", "cmake", "sh", "env",
+];
+/// The same by their whole names.
+const READ_NAMES: &[&str] = &["Makefile", "makefile", "CMakeLists.txt", "go.mod", ".env"];
+/// Folders that tools fill.
+const GENERATED: &[&str] = &["target", "build", "node_modules"];
+/// Most entries of a project's folders: they are all looked at several times a second.
+const MAX_ENTRIES: usize = 50_000;
+
+fn ends_in(path: &Path, endings: &[&str]) -> bool {
+    path.extension().is_some_and(|ending| endings.iter().any(|known| ending == *known))
+}
+
+fn is_hidden(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
+}
+
+/// Whether it is a source in C or C++.
+pub fn is_compiled(path: &Path) -> bool {
+    ends_in(path, COMPILED) && !is_hidden(path)
+}
+
+/// Whether a source has a line that includes `mpi.h`.
+pub fn includes_mpi(source: &Path) -> bool {
+    String::from_utf8_lossy(&fs::read(source).unwrap_or_default()).lines().any(|line| {
+        let is_directive = line.trim_start_matches([' ', '\t', '\u{feff}']).starts_with('#');
+        is_directive && (line.contains("<mpi.h>") || line.contains("\"mpi.h\""))
+    })
+}
+
+/// The sources among these files and below these folders, as paths from `root`; if none is named,
+/// those in `root` and below its `src`.
+pub fn compiled(root: &Path, named: &[PathBuf]) -> Result<Vec<PathBuf>, CliError> {
+    let mut found = Vec::new();
+    if named.is_empty() {
+        found.extend(files(root, false)?);
+        found.extend(files(&root.join("src"), true)?);
+        found.retain(|file| is_compiled(file));
+    }
+    for path in named.iter().map(|path| root.join(path)) {
+        match path.metadata().map_err(|error| CliError::file(&path, &error))?.is_dir() {
+            true => found.extend(files(&path, true)?.into_iter().filter(|file| is_compiled(file))),
+            false => found.push(path),
+        }
+    }
+    if found.is_empty() {
+        let message = format!(
+            "{} has no sources in C or C++, no Cargo.toml and no build command in a faasm.toml: \
+             name a project or a file, or make one with `faasm new hello`",
+            root.display()
+        );
+        return Err(CliError::new(ExitCodes::Usage, message));
+    }
+    Ok(found.iter().map(|file| file.strip_prefix(root).unwrap_or(file).to_owned()).collect())
+}
+
+/// The files in a folder, in order. Links to folders are not followed: they may lead in circles.
+fn files(folder: &Path, is_deep: bool) -> Result<Vec<PathBuf>, CliError> {
+    let mut found = Vec::new();
+    let mut open = vec![folder.to_owned()];
+    let mut seen = 0;
+    while let Some(next) = open.pop() {
+        for entry in fs::read_dir(next).into_iter().flatten().flatten() {
+            let path = entry.path();
+            if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                found.push(path);
+            } else if is_deep
+                && !is_hidden(&path)
+                && !GENERATED.iter().any(|name| path.ends_with(name))
+            {
+                open.push(path);
+            }
+            seen += 1;
+            if seen > MAX_ENTRIES {
+                return Err(CliError::local(format!(
+                    "{} has more than {MAX_ENTRIES} files: give the project a folder of its own",
+                    folder.display()
+                )));
+            }
+        }
+    }
+    found.sort();
+    Ok(found)
+}
+
+/// Notices saves. It polls, which also works in folders that are shared with a virtual machine.
+#[derive(Default)]
+pub struct SourceWatch {
+    known: BTreeMap<PathBuf, FileVersion>,
+}
+
+#[derive(Clone, Copy)]
+struct FileVersion {
+    modified: SystemTime,
+    len: u64,
+    content: blake3::Hash,
+}
+
+impl SourceWatch {
+    /// Whether sources in `root`, or files among `more`, came, went or changed since the last look.
+    /// Only content counts: a build that writes the same source again must not start the next one.
+    pub fn has_changed(
+        &mut self,
+        root: &Path,
+        is_deep: bool,
+        more: &[PathBuf],
+    ) -> Result<bool, CliError> {
+        let mut watched = files(root, is_deep)?;
+        watched.retain(|file| {
+            is_compiled(file)
+                || ends_in(file, READ)
+                || READ_NAMES.iter().any(|name| file.ends_with(name))
+        });
+        let versions =
+            watched.iter().chain(more).filter_map(|file| Some((file.clone(), self.version(file)?)));
+        let now: BTreeMap<_, _> = versions.collect();
+        let is_same = now.keys().eq(self.known.keys())
+            && now.values().zip(self.known.values()).all(|(new, old)| new.content == old.content);
+        self.known = now;
+        Ok(!is_same)
+    }
+
+    fn version(&self, file: &Path) -> Option<FileVersion> {
+        let metadata = file.metadata().ok().filter(fs::Metadata::is_file)?;
+        let modified = metadata.modified().ok()?;
+        let len = metadata.len();
+        let content = match self.known.get(file) {
+            Some(known) if known.modified == modified && known.len == len => known.content,
+            _ => blake3::Hasher::new().update_reader(File::open(file).ok()?).ok()?.finalize(),
+        };
+        Some(FileVersion { modified, len, content })
+    }
+}

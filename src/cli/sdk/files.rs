@@ -1,0 +1,55 @@
+//! The SDK that this binary carries, and its copy on disk, which compilers read.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{OpenOptionsExt, symlink};
+use std::path::{Path, PathBuf};
+
+use super::cache::{self, ScratchFolder};
+use crate::cli::exit::CliError;
+
+// `FILES` and `LINKS`, by their paths in the repository: see `scripts/package.d/embed_sdk.rs`.
+include!(concat!(env!("OUT_DIR"), "/sdk.rs"));
+
+/// The files below a folder, by their paths from there.
+pub fn below(folder: &str) -> impl Iterator<Item = (&'static str, &'static [u8])> {
+    FILES.iter().filter_map(move |(path, bytes)| {
+        Some((path.strip_prefix(folder)?.strip_prefix('/')?, *bytes))
+    })
+}
+
+/// The folder that has all of them; writes those that are missing. It is named after the content, so
+/// that versions of faasm do not disturb each other.
+pub fn unpacked() -> Result<PathBuf, CliError> {
+    let root = cache::folder()?.join(format!("sdk-{:016x}", fingerprint()));
+    let is_missing = |path: &str| fs::symlink_metadata(root.join(path)).is_err();
+    let files: Vec<_> = FILES.iter().filter(|(path, _)| is_missing(path)).collect();
+    let links: Vec<_> = LINKS.iter().filter(|(path, _)| is_missing(path)).collect();
+    if files.is_empty() && links.is_empty() {
+        return Ok(root);
+    }
+    // Each is made aside and moved into place: `make -j` starts many of us at once.
+    let scratch = ScratchFolder::new()?;
+    let aside = scratch.path().join("part");
+    let place = |path: &str, made: io::Result<()>| {
+        let path = root.join(path);
+        made.and_then(|()| fs::create_dir_all(path.parent().unwrap_or(&root)))
+            .and_then(|()| fs::rename(&aside, &path))
+            .map_err(|error| cache::unwritable(&path, &error))
+    };
+    files.iter().try_for_each(|(path, bytes)| place(path, write(&aside, bytes)))?;
+    links.iter().try_for_each(|(path, target)| place(path, symlink(target, &aside)))?;
+    Ok(root)
+}
+
+/// Scripts are known by their first line: not every way to the sources keeps their run bits.
+fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mode = if bytes.starts_with(b"#!") { 0o755 } else { 0o644 };
+    OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?.write_all(bytes)
+}
+
+fn fingerprint() -> u64 {
+    let files = FILES.iter().flat_map(|(path, bytes)| [path.as_bytes(), *bytes]);
+    let links = LINKS.iter().flat_map(|(path, target)| [path.as_bytes(), target.as_bytes()]);
+    files.chain(links).fold(0, |seed, part| xxhash_rust::xxh3::xxh3_64_with_seed(part, seed))
+}

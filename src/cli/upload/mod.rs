@@ -1,0 +1,73 @@
+//! `faasm upload`. [`flags`] are its options, which projects have too; [`request`] is what is sent.
+
+pub mod flags;
+pub mod request;
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+
+use self::flags::UploadFlags;
+use self::request::FunctionName;
+use super::client::ClusterClient;
+use super::exit::{CliError, ExitCodes};
+use super::project::build;
+use super::project::manifest::{MANIFEST, Project};
+use super::table::size;
+use super::{GlobalArgs, out};
+
+/// Arguments of `faasm upload`. What is not given has its default, which `faasm functions` shows.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  faasm upload
+  faasm upload alice/hello hello.wasm
+  faasm upload alice/sort sort.wasm --output stdout
+  faasm upload alice/count count.wasm --memory 64MiB --run-time 10s --policy spread --retries 2")]
+pub struct UploadArgs {
+    /// What it will be called; NAME alone is one of your own [default: as its project or file].
+    #[arg(value_name = "USER/NAME")]
+    function: Option<String>,
+    /// The module; or a source or a project's folder, which is built first [default: the project that
+    /// this folder is in].
+    #[arg(value_name = "FILE.wasm")]
+    file: Option<PathBuf>,
+    #[command(flatten)]
+    flags: UploadFlags,
+}
+
+/// Uploads a module.
+pub fn run(globals: &GlobalArgs, args: &UploadArgs) -> Result<(), CliError> {
+    let is_path = |word: &str| {
+        Path::new(word).exists() || [".wasm", ".c", ".cpp"].iter().any(|end| word.ends_with(end))
+    };
+    let (name, path) = match (args.function.as_deref(), args.file.as_deref()) {
+        (Some(only), None) if is_path(only) => (None, Some(Path::new(only))),
+        both => both,
+    };
+    let name = name.map(str::parse::<FunctionName>).transpose();
+    let name = name.map_err(|why| CliError::new(ExitCodes::Usage, format!("USER/NAME: {why}")))?;
+    let project = Project::find(path)?;
+    // Who forgot the file does not mean whatever sources lie around.
+    if path.is_none() && !project.root.join(MANIFEST).exists() {
+        let message = format!("there is no {MANIFEST} here: name the module, or . for this folder");
+        return Err(CliError::new(ExitCodes::Usage, message));
+    }
+    let mut request = project.upload_request()?;
+    args.flags.apply(&mut request)?;
+    let module = build::module(&project)?;
+
+    let client = ClusterClient::find(globals)?;
+    let key = name.unwrap_or(project.name).key(&client)?;
+    let function = request.send(&client, &key, &module)?;
+    match globals.json {
+        true => out::json(&function),
+        false => out::line(format!(
+            "uploaded {}: version {}, {}, {}",
+            function.function,
+            function.version,
+            size(function.size),
+            function.hash
+        )),
+    }
+}

@@ -1,0 +1,144 @@
+//! One upload: the module, the function's name, and what is sent with them.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+use std::str::FromStr;
+use std::time::Duration;
+
+use crate::api::calls::{ErrorView, FunctionView, SETTINGS_HEADER};
+use crate::api::users::WhoamiView;
+use crate::cli::client::{ClientRequest, ClusterClient};
+use crate::cli::exit::{CliError, ExitCodes};
+use crate::cli::progress::Progress;
+use crate::id::{FunctionKey, Name};
+use crate::wire::function::FunctionSettings;
+use crate::wire::module::{MAX_MODULE, UnfitModule, check_format, check_program};
+
+/// Longest time for an upload to be compiled, stored and known: the node's own bounds, summed.
+const UPLOAD: Duration = Duration::from_secs(390);
+/// The bytes that tell what kind of file one is.
+const HEAD: u64 = 8;
+
+/// Reads a module that can be a function. A file that is too large, or of another kind, is refused
+/// without reading it.
+pub fn read_module(path: &Path) -> Result<Vec<u8>, CliError> {
+    let failed = |error| CliError::file(path, &error);
+    let unfit = |why: UnfitModule| {
+        let detail = format!("{} {why}", path.display());
+        match why {
+            UnfitModule::TooLarge => CliError::local(detail),
+            // What a node would answer, so that scripts need not care who noticed.
+            _ => CliError::answered(&ErrorView { code: "FAASM_EINVAL".into(), detail, call: None }),
+        }
+    };
+    let file = File::open(path).map_err(failed)?;
+    let mut module = Vec::new();
+    (&file).take(HEAD).read_to_end(&mut module).map_err(failed)?;
+    let is_too_large = file.metadata().map_err(failed)?.len() > MAX_MODULE as u64;
+    match check_format(&module) {
+        Ok(()) | Err(UnfitModule::Foreign) if is_too_large => Err(UnfitModule::TooLarge),
+        format => format,
+    }
+    .map_err(unfit)?;
+    // A pipe tells no length.
+    file.take(MAX_MODULE as u64).read_to_end(&mut module).map_err(failed)?;
+    if module.len() > MAX_MODULE {
+        return Err(unfit(UnfitModule::TooLarge));
+    }
+    check_program(&module).map_err(unfit)?;
+    Ok(module)
+}
+
+/// `USER/NAME`, or `NAME` for a function of whoever uploads it.
+#[derive(Debug, Clone)]
+pub struct FunctionName {
+    user: Option<Name>,
+    /// Without the user.
+    pub name: Name,
+}
+
+impl FromStr for FunctionName {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let parsed = match text.contains('/') {
+            true => text.parse().map(|FunctionKey { user, name }| Self { user: Some(user), name }),
+            false => Name::new(text).map(|name| Self { user: None, name }),
+        };
+        parsed.map_err(|error| error.to_string())
+    }
+}
+
+impl FunctionName {
+    /// With the user, whom the cluster names if nobody else did.
+    pub fn key(&self, client: &ClusterClient) -> Result<FunctionKey, CliError> {
+        let user = match &self.user {
+            Some(user) => user.to_string(),
+            None => client.json::<WhoamiView>(ClientRequest::get("/v1/whoami"))?.user,
+        };
+        FunctionKey::new(&user, self.name.as_str()).map_err(|why| CliError::local(why.to_string()))
+    }
+}
+
+/// What is sent with a module.
+#[derive(Debug, Default)]
+pub struct UploadRequest {
+    /// Limits and placement, by their names in the query.
+    pub parameters: BTreeMap<&'static str, String>,
+    /// The rest.
+    pub settings: FunctionSettings,
+}
+
+impl UploadRequest {
+    /// With the limits that a machine would give a program.
+    pub fn of_mpi_program() -> Self {
+        let limits =
+            [("memory", "4GiB"), ("output", "1GiB"), ("log", "64MiB"), ("run_time", "24h")];
+        let parameters = limits.map(|(name, value)| (name, value.to_owned())).into();
+        Self { parameters, settings: FunctionSettings::default() }
+    }
+
+    /// The parameters as a query.
+    pub fn query(&self) -> String {
+        let pairs = self.parameters.iter().map(|(name, value)| format!("{name}={value}"));
+        pairs.collect::<Vec<_>>().join("&")
+    }
+
+    /// Uploads; returns once every node knows the function.
+    pub fn send(
+        &self,
+        client: &ClusterClient,
+        function: &FunctionKey,
+        module: &[u8],
+    ) -> Result<FunctionView, CliError> {
+        let headers = Vec::from_iter(self.settings_header()?);
+        let path = format!("/v1/functions/{function}?{}", self.query());
+        let path = path.trim_end_matches('?');
+        let _progress = Progress::step(format!("uploading and compiling {function}"));
+        client.json(ClientRequest {
+            method: "PUT",
+            path,
+            body: module,
+            within: UPLOAD,
+            headers: &headers,
+        })
+    }
+
+    fn settings_header(&self) -> Result<Option<(&'static str, String)>, CliError> {
+        let has_retries = self.parameters.get("retries").is_some_and(|count| count != "0");
+        if !self.settings.retry_on.is_empty() && !has_retries {
+            let message =
+                "--retry-on says after what a call is tried again: --retries says how often";
+            return Err(CliError::new(ExitCodes::Usage, message));
+        }
+        let text = self.settings.to_json();
+        if text.len() > FunctionSettings::MAX {
+            let message =
+                format!("--env, --secret and --net: over {} bytes in all", FunctionSettings::MAX);
+            return Err(CliError::new(ExitCodes::Usage, message));
+        }
+        Ok((self.settings != FunctionSettings::default()).then_some((SETTINGS_HEADER, text)))
+    }
+}

@@ -1,0 +1,74 @@
+//! The binary by itself, outside of the checkout: projects, the SDKs inside of it, and its packages.
+
+mod packages;
+mod projects;
+mod rust_sdk;
+mod uploads;
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use crate::common::processes::binary;
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+
+/// The home of a new user: no cluster and no settings, but this machine's compilers.
+struct Home(tempfile::TempDir);
+
+impl Home {
+    fn new() -> Self {
+        Self(tempfile::Builder::new().prefix("a home ").tempdir().unwrap())
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+        std::fs::create_dir_all(self.path(name).parent().unwrap()).unwrap();
+        std::fs::write(self.path(name), content).unwrap();
+    }
+
+    fn faasm(&self, line: &str) -> Command {
+        let mut command = Command::new(binary());
+        command.args(line.split(' ')).current_dir(&self.0).stdin(Stdio::null());
+        let real = std::env::home_dir().unwrap_or_default();
+        for (name, folder) in
+            [("XDG_CACHE_HOME", ".cache"), ("RUSTUP_HOME", ".rustup"), ("CARGO_HOME", ".cargo")]
+        {
+            command.env(name, std::env::var_os(name).unwrap_or(real.join(folder).into()));
+        }
+        for name in [
+            "FAASM_DATA_DIR",
+            "FAASM_CLUSTER",
+            "FAASM_TOKEN",
+            "XDG_CONFIG_HOME",
+            "CARGO_TARGET_DIR",
+        ] {
+            command.env_remove(name);
+        }
+        command.env("HOME", self.0.path());
+        command
+    }
+
+    fn ok(&self, line: &str) -> String {
+        succeeds(&mut self.faasm(line))
+    }
+
+    fn fails(&self, line: &str, code: i32, words: &str) {
+        let output = self.faasm(line).output().unwrap();
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(code) && said.contains(words), "{line}: {output:?}");
+    }
+}
+
+/// Runs a command that must succeed; its stdout.
+fn succeeds(command: &mut Command) -> String {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+fn source(path: &str) -> Vec<u8> {
+    std::fs::read(Path::new(ROOT).join(path)).unwrap()
+}

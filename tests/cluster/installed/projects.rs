@@ -1,0 +1,111 @@
+//! `faasm new`, `build`, `run` and `dev`.
+
+use std::fs::{self, File};
+use std::process::Child;
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::{Home, succeeds};
+use crate::common::processes::{PATIENCE, wait_for};
+
+#[test]
+fn new_projects_run_without_a_cluster() {
+    let home = Home::new();
+    home.ok("new hello");
+    assert_eq!(home.ok("run hello --input Ada"), "Hello, Ada!\n");
+    home.write("trap.c", "int main(void) { __builtin_trap(); }");
+    let trapped = home.faasm("run trap.c").output().unwrap();
+    assert_eq!(trapped.status.code(), Some(123));
+    assert!(!String::from_utf8_lossy(&trapped.stderr).contains("faasm status"), "its node is gone");
+    home.fails("new hello --lang mpi", 125, "exists already");
+    home.ok("new job --lang mpi");
+    assert!(home.ok("run job -n 3").contains("The ranks add up to 3\n"));
+    home.fails("run hello --data-dir nowhere", 121, "nowhere");
+}
+
+#[test]
+fn larger_templates_run_too() {
+    let home = Home::new();
+    for (name, language) in [("plus", "C++"), ("2nd.try", "rust")] {
+        home.ok(&format!("new {name} --lang {language}"));
+        assert_eq!(home.ok(&format!("run {name} --input Ada")), "Hello, Ada!\n");
+    }
+}
+
+#[test]
+fn a_manifest_says_how_to_build_and_upload() {
+    let home = Home::new();
+    home.write(
+        "p/src/a.c",
+        "#include <stdio.h>\n#include <stdlib.h>\nint main() { puts(getenv(WHAT)); }",
+    );
+    home.write(
+        "p/faasm.toml",
+        "\u{feff}[build]\r\nflags = ['-DWHAT=\"A\"']\r\n[upload]\r\noutput = 'stdout'\r\nenv = { A = 'b c' }\r\n",
+    );
+    assert_eq!(succeeds(home.faasm("run").current_dir(home.path("p/src"))), "b c\n");
+
+    home.write("p/faasm.toml", "build.command = '\"$CC\" -DWHAT=__FILE__ src/a.c -o p.wasm'");
+    assert!(home.ok("build p").starts_with("built p/p.wasm"));
+    for (manifest, code, words) in [
+        ("", 125, "WHAT"),
+        ("nmae = 'x'", 120, "nmae"),
+        ("upload.memroy = 1", 120, "use memory"),
+        ("upload.memory = 'much'", 120, "much"),
+        ("build.sources = ['gone.c']", 125, "gone.c"),
+        ("build = { command = 'true', module = 'q.wasm' }", 125, "did not make"),
+    ] {
+        home.write("p/faasm.toml", manifest);
+        home.fails("build p", code, words);
+    }
+    home.fails("build", 120, "faasm new");
+}
+
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ended = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+#[test]
+fn dev_follows_saves_through_errors_and_endless_calls() {
+    let home = Home::new();
+    let save = |body: &str| {
+        home.write(
+            "p/a.c",
+            format!(
+                "#include <stdio.h>\n#include <unistd.h>\nint main(int n, char **v) {{ {body} }}"
+            ),
+        );
+    };
+    save("for (;;) sleep(1);");
+    let log = File::create(home.path("p/log")).unwrap();
+    let mut dev = Running(home.faasm("dev p -- own").stderr(log).spawn().unwrap());
+    let shows = |words: &str| {
+        let read = || fs::read_to_string(home.path("p/log")).ok().filter(|log| log.contains(words));
+        wait_for(words, 4 * PATIENCE, read)
+    };
+    shows("built and uploaded");
+    save("misspelt;");
+    shows("the build of p failed");
+    save(r#"printf("called as %s\n", v[1]); return 3;"#);
+    let log = shows("ended with 3");
+
+    let hint = log.lines().find_map(|line| line.split_once("call it with: ")).unwrap().1;
+    let hint = shlex::split(hint).unwrap();
+    let other = home.faasm(&hint[1]).args(&hint[2..]).args(["--", "other"]).output().unwrap();
+    assert_eq!(other.status.code(), Some(3));
+    let log = shows("] called as other");
+    assert_eq!(log.matches("called as own").count(), 1, "{log}");
+    assert_eq!(log.matches("built and uploaded").count(), 2, "{log}");
+
+    let endless_call_is_over =
+        || !succeeds(home.faasm("ps --data-dir").arg(&hint[2])).contains("admin/p");
+    wait_for("no call to be left", PATIENCE, || endless_call_is_over().then_some(()));
+
+    kill_process(Pid::from_child(&dev.0), Signal::TERM).unwrap();
+    assert!(wait_for("its end", PATIENCE, || dev.0.try_wait().unwrap()).success());
+    assert!(!fs::exists(&hint[2]).unwrap(), "the node's folder stays");
+}
