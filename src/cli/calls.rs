@@ -10,7 +10,7 @@ use super::exit::{CliError, ExitCodes};
 use super::follow::{self, PrintEnd, WAIT_STEP};
 use super::table::{TextTable, micros, or_dash, size};
 use super::{GlobalArgs, jobs, left, out};
-use crate::api::calls::{CallView, CallsView, SubmittedView};
+use crate::api::calls::{CallView, CallsView, CancelledView, SubmittedView};
 use crate::api::query::encode;
 use crate::calls::MAX_DEADLINE;
 use crate::clock::now_us;
@@ -210,11 +210,11 @@ pub fn cancel(globals: &GlobalArgs, args: &CancelArgs) -> Result<(), CliError> {
     let path = format!("/v1/calls/{}", args.call);
     let ask =
         ClientRequest { method: "DELETE", path: &path, body: &[], within: ANSWER, headers: &[] };
-    let cancelled: serde_json::Value = ClusterClient::find(globals)?.json(ask)?;
+    let cancelled: CancelledView = ClusterClient::find(globals)?.json(ask)?;
     if globals.json {
         return out::json(&cancelled);
     }
-    let Ok(ended) = serde_json::from_value::<CallView>(cancelled["ended"].clone()) else {
+    let Some(ended) = cancelled.ended else {
         return out::line(format!("cancelled {}", args.call));
     };
     let how = match ended.error {

@@ -1,8 +1,9 @@
 //! The command line in pipes, in scripts and on a terminal.
 
+use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-use super::{CLUSTER, err, out, shell};
+use super::{CLUSTER, err, ok, out, shell};
 
 /// What a command line writes on a terminal.
 fn on_terminal(line: &str) -> String {
@@ -46,6 +47,21 @@ fn prints_come_with_the_id_and_where_the_rest_is() {
     let call = said.lines().next().and_then(|line| line.strip_prefix("faasm: call ")).unwrap();
     assert!(said.contains("\nbefore\nafter\nfaasm: returned 7 on n1"), "{said}");
     assert!(said.contains(&format!("`faasm status {call}`")), "{said}");
+}
+
+#[test]
+fn prints_are_seen_and_followed_while_the_call_runs() {
+    let mut invoke = CLUSTER.command(&["invoke", "alice/prints_slowly", "--", "60"]);
+    let mut invoke = invoke.stdin(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut said = BufReader::new(invoke.stderr.take().unwrap()).lines().map(Result::unwrap);
+    let call = said.next().unwrap().replace("faasm: call ", "");
+    assert_eq!(said.next().unwrap(), "before");
+    let mut logs = CLUSTER.command(&["logs", "-f", &call]).stdout(Stdio::piped()).spawn().unwrap();
+    let mut logged = BufReader::new(logs.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert_eq!(logged.next().unwrap(), "before");
+    assert_eq!(ok(&["cancel", &call]), format!("cancelled {call}\n"));
+    assert_eq!(invoke.wait().unwrap().code(), Some(123));
+    assert!(logs.wait().unwrap().success());
 }
 
 #[test]

@@ -103,6 +103,13 @@ fn a_program_that_is_missing_is_called_a_file() {
 }
 
 #[test]
+fn cancelling_what_has_ended_says_how_it_ended() {
+    let call = ok(&["invoke", "alice/exit_code", "--async", "--", "7"]);
+    ok(&["status", &call, "--wait", "20s"]);
+    assert!(ok(&["cancel", &call]).ends_with(" has ended already, with result 7\n"));
+}
+
+#[test]
 fn hints_can_be_pasted() {
     let dir = tempfile::tempdir().expect("a folder");
     let link = dir.path().join("it's my $cluster");
