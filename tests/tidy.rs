@@ -156,6 +156,7 @@ const UNSAFE: &[&str] = &[
     "src/instance/memory/handle.rs",
     "src/instance/memory/regions.rs",
     "src/gateway/listening.rs",
+    "src/net/port/steering.rs",
     "src/instance/host/guest.rs",
     "src/instance/host/heap.rs",
 ];

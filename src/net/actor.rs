@@ -16,7 +16,7 @@ use crate::net::peer::{PeerCore, PeerEffect, PeerEvent};
 use crate::net::peer_message::{EstablishedConnection, PeerMsg};
 use crate::net::shared::NetShared;
 use crate::net::slots::PeerSlot;
-use crate::net::{Peer, streams};
+use crate::net::{Peer, serving};
 
 /// The actor.
 pub(super) struct PeerActor;
@@ -97,7 +97,9 @@ impl PeerState {
             PeerEffect::Discard { why } => {
                 if let Some(established) = arrived.take() {
                     tracing::info!(peer = %self.node, why, "a connection is refused");
-                    established.conn.close(CloseCode::Refused.into(), why.as_bytes());
+                    for conn in &established.conns {
+                        conn.close(CloseCode::Refused.into(), why.as_bytes());
+                    }
                 }
             }
             PeerEffect::Down { why } => {
@@ -145,11 +147,11 @@ impl PeerState {
         established: EstablishedConnection,
         number: u64,
     ) {
-        let EstablishedConnection { conn, hello, shown } = established;
+        let EstablishedConnection { conns, hello, shown } = established;
         let peer = Peer { node: self.node, incarnation: hello.incarnation, link: number };
         let protocol = hello.protocol_max.min(self.shared.hello.protocol_max);
         let queue = self.shared.options.queue_bytes;
-        let link = Arc::new(PeerLink::new((peer, protocol), conn, shown, queue));
+        let link = Arc::new(PeerLink::new((peer, protocol), conns, shown, queue));
         if let Err(why) = self.shared.set_up(&self.slot, &link) {
             link.close(&ProtocolFault { code: CloseCode::Refused, why: why.clone() });
             let _ = myself.send_message(PeerMsg::Event(PeerEvent::Ended { link: number, why }));
@@ -158,6 +160,7 @@ impl PeerState {
         let inbounds = self.shared.inbounds.lock().clone();
         let before = self.serving.take();
         let span = tracing::info_span!("link", peer = %self.node, link = number);
+        let data_thread = Arc::clone(&self.shared.data_thread);
         let served = Arc::clone(&link);
         let task = async move {
             // The messages of the previous connection are handled first, so that the order is kept.
@@ -165,7 +168,7 @@ impl PeerState {
                 let _ = before.await;
             }
             tracing::info!(incarnation = %peer.incarnation, "connected");
-            let why = streams::serve(served, inbounds).await;
+            let why = serving::serve(served, inbounds, &data_thread).await;
             let ended = PeerEvent::Ended { link: number, why };
             let _ = myself.send_message(PeerMsg::Event(ended));
         };

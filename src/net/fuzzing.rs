@@ -1,8 +1,30 @@
 //! Entry points for tests that feed malformed bytes to what connections take. Not part of the API.
 
+use std::net::UdpSocket;
+use std::sync::Arc;
+
 use bytes::Bytes;
+use quinn::{ClientConfig, Connection, Endpoint, EndpointConfig, TokioRuntime};
 
 use super::frame::{self, FrameDecoder, FrameKind};
+use super::pairing;
+use super::plane::Plane;
+use super::transport::RandomIds;
+
+/// Dials the data connection of `control`, whose hello was answered, on loopback.
+pub async fn data_connection(
+    control: &Connection,
+    mut config: ClientConfig,
+    name: &str,
+) -> Option<Connection> {
+    let mut ids = EndpointConfig::default();
+    ids.cid_generator(|| Box::new(RandomIds(Plane::Data)));
+    config.initial_dst_cid_provider(Arc::new(|| Plane::Data.connection_id()));
+    let socket = UdpSocket::bind("127.0.0.1:0").ok()?;
+    let endpoint = Endpoint::new(ids, None, socket, Arc::new(TokioRuntime)).ok()?;
+    let data = endpoint.connect_with(config, control.remote_address(), name).ok()?;
+    pairing::join(control, data).await.ok()
+}
 
 /// A frame as bytes: `kind` is 1 to 4. `None` when its parts are too long.
 pub fn frame(kind: u8, id: u64, head: &[u8], body: &[u8]) -> Option<Vec<u8>> {

@@ -1,11 +1,12 @@
 //! The hello: what happens on a new connection before it is used. Both sides say who they are on
-//! the first stream, each decides, and the dialer confirms. A side that refuses closes the
-//! connection with its reason. Connections that only prove a new key are handled in `renew.rs`.
+//! the first stream and each decides; the dialer adds the data connection (`pairing.rs`) and
+//! confirms. A side that refuses closes the connection with its reason. Connections that only prove
+//! a new key are handled in `renew.rs`.
 
 use std::fmt::Display;
 use std::net::SocketAddr;
 
-use quinn::{Connection, Incoming, RecvStream, SendStream};
+use quinn::{Connecting, Connection, Incoming, RecvStream, SendStream};
 
 use crate::id::NodeId;
 use crate::net::certificate_metadata::CertName;
@@ -14,9 +15,9 @@ use crate::net::error::describe;
 use crate::net::hello::ConnectionSide;
 use crate::net::hello_exchange::{TIMEOUT, certificate, check, lost, read_hello, refuse};
 use crate::net::peer_message::EstablishedConnection;
-use crate::net::renew;
+use crate::net::plane::Plane;
 use crate::net::shared::NetShared;
-use crate::wire::hello::HelloMessage;
+use crate::net::{pairing, renew};
 
 /// What the dialer confirms with.
 const READY: u8 = 1;
@@ -37,43 +38,71 @@ pub(super) async fn dial(
     addr: SocketAddr,
 ) -> Result<EstablishedConnection, String> {
     let dialed = tokio::time::timeout(TIMEOUT, async {
-        let name = CertName { node, cluster: shared.cluster() }.to_string();
-        let connecting = shared
-            .endpoint
-            .connect_with(shared.tls_identity.dial(), addr, &name)
-            .map_err(|error| format!("{node} cannot be dialed at {addr}: {error}"))?;
+        let connecting = connect(shared, Plane::Control, node, addr)?;
         let conn = connecting.await.map_err(|error| describe(node, &error))?;
         let greeted = greet(shared, node, &conn).await;
-        let (hello, shown) = greeted.inspect_err(|_| shared.hear_end(node, &conn))?;
-        Ok(EstablishedConnection { conn, hello, shown })
+        greeted.inspect_err(|_| shared.hear_end(node, conn.close_reason().as_ref()))
     });
     dialed.await.unwrap_or_else(|_| Err(format!("{node} does not answer at {addr}")))
+}
+
+fn connect(
+    shared: &NetShared,
+    plane: Plane,
+    node: NodeId,
+    addr: SocketAddr,
+) -> Result<Connecting, String> {
+    let name = CertName { node, cluster: shared.cluster() }.to_string();
+    shared
+        .endpoint(plane)
+        .connect_with(shared.tls_identity.dial(plane), addr, &name)
+        .map_err(|error| format!("{node} cannot be dialed at {addr}: {error}"))
+}
+
+/// Both connections, if the other end of `data` is the one that passed the hello.
+fn paired(
+    control: &Connection,
+    data: Connection,
+    shown: ShownStamp,
+) -> Result<[Connection; 2], String> {
+    if certificate(&data) != Ok(shown) {
+        return Err(refuse(control, "its data connection shows another certificate".to_owned()));
+    }
+    Ok([control.clone(), data])
 }
 
 async fn greet(
     shared: &NetShared,
     node: NodeId,
     conn: &Connection,
-) -> Result<(HelloMessage, ShownStamp), String> {
+) -> Result<EstablishedConnection, String> {
     let lost = |error: &dyn Display| lost(conn, node, error);
     let (mut send, mut recv) = conn.open_bi().await.map_err(|error| lost(&error))?;
     send.write_all(&shared.hello.encode()).await.map_err(|error| lost(&error))?;
     let theirs = read_hello(conn, &mut recv, &node).await?;
     let shown = check(shared, conn, &theirs, ConnectionSide::Dials(node))?;
+    let data = connect(shared, Plane::Data, node, conn.remote_address())?;
+    let data = pairing::join(conn, data).await.map_err(|error| lost(&error))?;
+    let conns = paired(conn, data, shown)?;
     send.write_all(&[READY]).await.map_err(|error| lost(&error))?;
     send.finish().map_err(|error| lost(&error))?;
-    Ok((theirs, shown))
+    Ok(EstablishedConnection { conns, hello: theirs, shown })
 }
 
-/// Takes a connection that somebody dialed; `None` if it was only to prove a new key.
+/// Takes a connection that somebody dialed; `None` if it was only to prove a new key, or is the
+/// data connection of another one.
 pub(super) async fn accept(
     shared: &NetShared,
+    plane: Plane,
     incoming: Incoming,
 ) -> Result<Option<EstablishedConnection>, RejectedConnection> {
     let from = incoming.remote_address();
     // Until TLS has identified the peer, its address is the only hint.
     let by_addr = |why| RejectedConnection { node: shared.peer_at(from), why };
     let accepted = tokio::time::timeout(TIMEOUT, async {
+        if plane == Plane::Data {
+            return shared.pairs.accept(incoming).await.map(|()| None).map_err(by_addr);
+        }
         let conn = incoming.await.map_err(|error| by_addr(describe(from, &error)))?;
         let shown = certificate(&conn).map_err(|why| by_addr(refuse(&conn, why)))?;
         let node = shown.name.node;
@@ -83,9 +112,10 @@ pub(super) async fn accept(
             return Ok(None);
         }
         let answered = answer(shared, &conn, node).await;
-        let (hello, shown) =
-            answered.inspect_err(|_| shared.hear_end(node, &conn)).map_err(rejected)?;
-        Ok(Some(EstablishedConnection { conn, hello, shown }))
+        answered
+            .inspect_err(|_| shared.hear_end(node, conn.close_reason().as_ref()))
+            .map(Some)
+            .map_err(rejected)
     });
     accepted.await.unwrap_or_else(|_| Err(by_addr(format!("{from} did not finish its hello"))))
 }
@@ -94,14 +124,16 @@ async fn answer(
     shared: &NetShared,
     conn: &Connection,
     node: NodeId,
-) -> Result<(HelloMessage, ShownStamp), String> {
+) -> Result<EstablishedConnection, String> {
     let lost = |error: &dyn Display| lost(conn, node, error);
     let (mut send, mut recv) = conn.accept_bi().await.map_err(|error| lost(&error))?;
     let theirs = read_hello(conn, &mut recv, &node).await?;
     let shown = check(shared, conn, &theirs, ConnectionSide::Accepts)?;
+    let data = shared.pairs.expect(conn)?;
     send.write_all(&shared.hello.encode()).await.map_err(|error| lost(&error))?;
     confirmed(&mut send, &mut recv).await.map_err(|error| lost(&error))?;
-    Ok((theirs, shown))
+    let conns = paired(conn, data.await.map_err(|error| lost(&error))?, shown)?;
+    Ok(EstablishedConnection { conns, hello: theirs, shown })
 }
 
 async fn confirmed(send: &mut SendStream, recv: &mut RecvStream) -> Result<(), String> {

@@ -240,14 +240,14 @@ mod tests {
 
     #[test]
     fn the_newest_common_protocol_is_spoken() {
-        let newer = HelloMessage { protocol_min: PROTOCOL_MIN, protocol_max: 9, ..said_by(1) };
+        let newer = HelloMessage { protocol_min: PROTOCOL_MIN, protocol_max: 99, ..said_by(1) };
         assert_eq!(at_node_2(&newer, 1, None), Ok(PROTOCOL_MAX));
-        let gap = HelloMessage { protocol_min: 8, protocol_max: 9, ..said_by(1) };
+        let gap = HelloMessage { protocol_min: 98, protocol_max: 99, ..said_by(1) };
         let refusal = at_node_2(&gap, 1, None).unwrap_err();
         let ours = format!("{PROTOCOL_MIN} to {PROTOCOL_MAX}");
         assert_eq!(
             refusal.to_string(),
-            format!("n1 speaks protocol 8 to 9, n2 speaks {ours}: upgrade the older one")
+            format!("n1 speaks protocol 98 to 99, n2 speaks {ours}: upgrade the older one")
         );
     }
 

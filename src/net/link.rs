@@ -1,5 +1,5 @@
-//! One live connection to a peer: what is queued on it and who waits for an answer. Methods are
-//! called from any thread and never wait.
+//! The two live connections to a peer, which begin and end together: what is queued on them and who
+//! waits for an answer. Methods are called from any thread and never wait.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -7,10 +7,11 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quinn::{Connection, SendStream};
+use quinn::{Connection, ConnectionError, SendStream};
 use rkyv::util::AlignedVec;
 use tokio::runtime::{self, Handle};
 
@@ -20,6 +21,7 @@ use crate::net::frame::{self, FrameKind, MAX_FAILURE};
 use crate::net::metrics::LinkMetrics;
 use crate::net::outbox::{LentStream, OutboxError, OutgoingFrame, StreamOutbox};
 use crate::net::pending::{self, MAX_PENDING, PendingRequests};
+use crate::net::plane::Plane;
 use crate::net::{Peer, Replier, RequestError, SendError, ServiceId};
 use crate::wire::{WireEncode, encode_into};
 
@@ -41,14 +43,14 @@ pub(super) struct ServiceLane {
     answering: AtomicUsize,
 }
 
-/// A connection.
+/// The connections to a peer.
 pub(super) struct PeerLink {
     /// Who is at the other end.
     pub peer: Peer,
     /// The protocol version that both speak.
     pub protocol: u16,
-    /// The connection.
-    pub conn: Connection,
+    /// By [`Plane`].
+    conns: [Connection; 2],
     /// Its counters.
     pub metrics: LinkMetrics,
     lanes: [ServiceLane; ServiceId::ALL.len()],
@@ -58,6 +60,10 @@ pub(super) struct PeerLink {
     runtime: runtime::Id,
     /// Why this side closed it, if it did.
     fault: OnceLock<String>,
+    /// Otherwise, why the first of the two ended.
+    cause: OnceLock<ConnectionError>,
+    /// Services that have sent their last message.
+    drained: AtomicUsize,
 }
 
 impl PeerLink {
@@ -65,7 +71,7 @@ impl PeerLink {
     /// wait in each of its queues.
     pub(super) fn new(
         (peer, protocol): (Peer, u16),
-        conn: Connection,
+        conns: [Connection; 2],
         shown: ShownStamp,
         queue_bytes: usize,
     ) -> Self {
@@ -78,12 +84,14 @@ impl PeerLink {
         Self {
             peer,
             protocol,
-            conn,
+            conns,
             metrics: LinkMetrics::new(peer.node),
             lanes: ServiceId::ALL.map(lane),
             shown: Mutex::new(shown),
             runtime: Handle::current().id(),
             fault: OnceLock::new(),
+            cause: OnceLock::new(),
+            drained: AtomicUsize::new(0),
         }
     }
 
@@ -95,6 +103,16 @@ impl PeerLink {
     /// The peer has shown another certificate.
     pub(super) fn set_shown(&self, shown: ShownStamp) {
         *self.shown.lock() = shown;
+    }
+
+    /// The connection of a plane.
+    pub(super) fn conn(&self, plane: Plane) -> &Connection {
+        &self.conns[plane as usize]
+    }
+
+    /// The smoothed round trip time of the control connection.
+    pub(super) fn rtt(&self) -> Duration {
+        self.conn(Plane::Control).rtt()
     }
 
     /// What belongs to a service.
@@ -203,9 +221,10 @@ impl PeerLink {
         frame: OutgoingFrame<'_>,
         reserve: usize,
     ) -> Result<(), OutboxError> {
-        // The transport's lock can be held for some microseconds: the threads of Raft and of the
-        // shards do not wait for it. Guests are polled within the runtime, and write themselves.
-        let here = Handle::try_current().is_ok_and(|handle| handle.id() == self.runtime);
+        // The transport's lock can be held for some microseconds, which Raft's thread does not wait
+        // for; that of the data plane for as long as a burst of packets takes.
+        let here = service.plane() == Plane::Control
+            && Handle::try_current().is_ok_and(|handle| handle.id() == self.runtime);
         let outbox = &self.lane(service).outbox;
         if let Some(lent) = outbox.push(frame, reserve, here)? {
             let (lent, written) = write_once(lent);
@@ -222,11 +241,30 @@ impl PeerLink {
 
     /// Why the connection ended, if it did.
     pub(super) fn ended(&self) -> Option<String> {
-        let error = self.conn.close_reason()?;
-        Some(match self.fault.get() {
-            Some(why) => why.clone(),
-            None => describe(self.peer.node, &error),
-        })
+        self.fault.get().cloned().or_else(|| Some(describe(self.peer.node, self.cause()?)))
+    }
+
+    /// How the transport or the peer ended it, if one of them did.
+    pub(super) fn cause(&self) -> Option<&ConnectionError> {
+        self.cause.get()
+    }
+
+    /// One connection has ended: the other one follows.
+    pub(super) fn lost(&self, plane: Plane, cause: ConnectionError) {
+        let why = format!("its {} connection ended: {cause}", plane.name());
+        if !self.was_closed_here() && self.cause.set(cause).is_ok() {
+            self.conn(plane.other()).close(CloseCode::Internal.into(), why.as_bytes());
+        }
+        self.drain();
+    }
+
+    /// The peer has all that was queued for a service. After the last one the connections close.
+    pub(super) fn lane_drained(&self) {
+        let drained = self.drained.fetch_add(1, Ordering::AcqRel) + 1;
+        if drained == self.lanes.len() && self.cause().is_none() {
+            let why = "this node is stopping".to_owned();
+            self.close(&ProtocolFault { code: CloseCode::Stopping, why });
+        }
     }
 
     /// Whether this side closed it.
@@ -238,7 +276,9 @@ impl PeerLink {
     pub(super) fn close(&self, fault: &ProtocolFault) {
         // The first fault is the cause; later ones follow from it.
         let _ = self.fault.set(format!("closed by this node: {}", fault.why));
-        self.conn.close(fault.code.into(), fault.why.as_bytes());
+        for conn in &self.conns {
+            conn.close(fault.code.into(), fault.why.as_bytes());
+        }
     }
 
     /// Takes no more messages, and closes the connection once the peer has received what is queued.
@@ -264,7 +304,7 @@ impl PeerLink {
             metrics.queue_bytes.set(lane.outbox.bytes() as f64);
             metrics.pending.set(lane.pending.len() as f64);
         }
-        self.metrics.rtt.set(self.conn.rtt().as_secs_f64());
+        self.metrics.rtt.set(self.rtt().as_secs_f64());
     }
 }
 

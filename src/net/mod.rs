@@ -1,4 +1,6 @@
-//! Connections between nodes: QUIC with mutual TLS, one connection per pair of nodes.
+//! Connections between nodes: QUIC with mutual TLS. Each pair of nodes has a control and a data
+//! connection (`plane.rs`) on one UDP port (`port/`). The first runs on the control runtime, the
+//! second on a thread of its own (`data_thread.rs`).
 //!
 //! Other components see [`Net`] and implement [`Inbound`]; they know nothing of connections.
 //!
@@ -11,6 +13,7 @@
 mod actor;
 mod admission;
 mod certificate_metadata;
+mod data_thread;
 mod error;
 mod frame;
 #[doc(hidden)]
@@ -25,12 +28,16 @@ mod link;
 mod log_throttle;
 pub mod metrics;
 mod outbox;
+mod pairing;
 mod peer;
 mod peer_message;
 mod peers;
 mod pem_files;
 mod pending;
+mod plane;
+mod port;
 mod renew;
+mod serving;
 mod setup;
 mod shared;
 mod slots;
@@ -64,6 +71,7 @@ pub use setup::NetSetup;
 pub use slots::PeerSpec;
 
 use link::{PeerLink, with_archive};
+use plane::Plane;
 use setup::RunningNet;
 use shared::NetShared;
 
@@ -124,6 +132,15 @@ impl ServiceId {
         self as usize - 1
     }
 
+    /// The connection of its ordered stream. Datagrams all take the control connection, bulk
+    /// streams the data connection.
+    fn plane(self) -> Plane {
+        match self {
+            Self::Consensus | Self::Load => Plane::Control,
+            _ => Plane::Data,
+        }
+    }
+
     /// Which stream is sent first when the network is the bottleneck: heartbeats before all else,
     /// bulk streams (0) last.
     fn priority(self) -> i32 {
@@ -135,10 +152,10 @@ impl ServiceId {
     }
 }
 
-/// A component that takes what peers send. Methods are called on the control runtime, in the order
-/// of arrival per peer, and must not block: they pass the work on or spawn a task. An `Err` ends
-/// the connection: the peer sent what no honest peer sends. A service has methods for what it expects;
-/// everything else is such an error.
+/// A component that takes what peers send. Methods are called in the order of arrival per peer and
+/// service, on any thread but within the control runtime, and must not block: they pass the work on
+/// or spawn a task. An `Err` ends the connection: the peer sent what no honest peer sends. A service
+/// has methods for what it expects; everything else is such an error.
 pub trait Inbound: Send + Sync + 'static {
     /// A one-way message.
     fn message(&self, _: Peer, _head: &[u8], _body: Bytes) -> Result<(), MalformedMessage> {
@@ -226,7 +243,7 @@ pub struct Net {
 }
 
 impl Net {
-    /// Binds the socket. Neither dials nor accepts before [`Net::open`]. Everything runs on the
+    /// Binds the socket. Neither dials nor accepts before [`Net::open`]. The control runtime is the
     /// tokio runtime on which this is called, which must have its I/O and timers enabled.
     pub fn start(setup: NetSetup) -> Result<Self, NetError> {
         let shared = Arc::new(setup.prepare()?);
@@ -243,6 +260,12 @@ impl Net {
     /// Starts to dial and to accept. A second call does nothing.
     pub fn open(&self) {
         self.running.open();
+    }
+
+    /// Runs a task on the thread of the data plane: for one that moves the bytes of a bulk
+    /// stream. No packet is handled while it is polled.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.shared.data_thread.run(task);
     }
 
     /// Changes the address of a peer: for a cluster whose ports the system picks. The peer is
@@ -270,7 +293,7 @@ impl Net {
     pub fn set_identity(&self, identity: NodeIdentity) -> Result<(), NetError> {
         let name = CertName { node: self.shared.me(), cluster: self.shared.cluster() };
         setup::check_name(&identity, name)?;
-        Ok(self.shared.tls_identity.replace(identity, &self.shared.endpoint)?)
+        Ok(self.shared.tls_identity.replace(identity, &self.shared.endpoints)?)
     }
 
     /// Its certificate and the authorities that it trusts, as they change.
@@ -341,7 +364,7 @@ impl Net {
             Ok(streams::bulk_start(service, head))
         })?;
         let open = async {
-            let (mut send, recv) = link.conn.open_bi().await.ok()?;
+            let (mut send, recv) = link.conn(Plane::Data).open_bi().await.ok()?;
             send.write_all(&start).await.ok()?;
             Some(BulkStream { send, recv })
         };
@@ -355,7 +378,7 @@ impl Net {
         if bytes.len() <= MAX_DATAGRAM {
             let datagram = [&[service as u8], bytes].concat();
             // Datagrams may be lost, and their senders know that.
-            let _ = link.conn.send_datagram(datagram.into());
+            let _ = link.conn(Plane::Control).send_datagram(datagram.into());
         }
     }
 

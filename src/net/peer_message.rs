@@ -19,8 +19,8 @@ pub(super) enum PeerMsg {
 
 /// A connection that both sides agreed on.
 pub(super) struct EstablishedConnection {
-    /// The connection.
-    pub conn: Connection,
+    /// The control and the data connection.
+    pub conns: [Connection; 2],
     /// What the peer said of itself.
     pub hello: HelloMessage,
     /// What it has shown.

@@ -16,6 +16,7 @@ use crate::net::error::{describe, printable};
 use crate::net::hello::ConnectionSide;
 use crate::net::hello_exchange::{self, TIMEOUT};
 use crate::net::link::PeerLink;
+use crate::net::plane::Plane;
 use crate::net::shared::NetShared;
 use crate::net::tls::ALPN_RENEW;
 
@@ -38,7 +39,11 @@ pub(super) fn is_renewal(conn: &Connection) -> bool {
 /// repeat the other's proof.
 fn proof(link: &PeerLink, prover: NodeId) -> Result<[u8; PROOF], String> {
     let mut proof = [0; PROOF];
-    let exported = link.conn.export_keying_material(&mut proof, LABEL, &prover.0.to_le_bytes());
+    let exported = link.conn(Plane::Control).export_keying_material(
+        &mut proof,
+        LABEL,
+        &prover.0.to_le_bytes(),
+    );
     exported.map_err(|_| "the connection has no secret to show".to_owned())?;
     Ok(proof)
 }
@@ -103,12 +108,12 @@ async fn until_taken(
 
 async fn one(shared: &NetShared, link: &PeerLink) -> Result<(), String> {
     let node = link.peer.node;
-    let addr = link.conn.remote_address();
+    let addr = link.conn(Plane::Control).remote_address();
     let proven = tokio::time::timeout(TIMEOUT, async {
         let name = CertName { node, cluster: shared.cluster() }.to_string();
         let addr = shared.slot(node).map_or(addr, |slot| *slot.addr.lock());
         let connecting = shared
-            .endpoint
+            .endpoint(Plane::Control)
             .connect_with(shared.tls_identity.renew(), addr, &name)
             .map_err(|error| format!("{node} cannot be dialed at {addr}: {error}"))?;
         let conn = connecting.await.map_err(|error| describe(node, &error))?;

@@ -50,13 +50,11 @@ impl NetSetup {
         let runtime = Handle::try_current()?;
         check_options(&self.options)?;
         check_name(&self.identity, CertName { node: self.me, cluster: self.cluster })?;
-        let bound = transport::bind(self.listen, &self.identity, &self.options)?;
+        let bound = transport::bind(self.listen, &self.identity, &self.options, &runtime)?;
         Ok(NetShared::new(NetParts {
             hello: HelloMessage::new(self.cluster, self.me, self.incarnation),
             options: self.options,
-            addr: bound.addr,
-            endpoint: bound.endpoint,
-            tls_identity: bound.tls_identity,
+            bound,
             runtime,
             peers: self.peers,
         }))
@@ -145,7 +143,9 @@ impl RunningNet {
         let mut table = self.shared.table.subscribe();
         // The sender lives as long as `self`.
         let _ = table.wait_for(|table| table.values().all(|status| status.up.is_none())).await;
-        self.shared.endpoint.wait_idle().await;
+        for endpoint in &self.shared.endpoints {
+            endpoint.wait_idle().await;
+        }
     }
 
     fn stop(&self) {
@@ -155,7 +155,9 @@ impl RunningNet {
                 why: "the node is stopping".to_owned(),
             });
         }
-        self.shared.endpoint.close(CloseCode::Stopping.into(), b"the node is stopping");
+        for endpoint in &self.shared.endpoints {
+            endpoint.close(CloseCode::Stopping.into(), b"the node is stopping");
+        }
         if let Some(supervisor) = self.supervisor.lock().take() {
             supervisor.stop(None);
         }

@@ -8,21 +8,25 @@ use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use quinn::Endpoint;
+use quinn::{ConnectionError, Endpoint};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use crate::config::NetOptions;
 use crate::id::{ClusterId, NodeId};
+use crate::net::data_thread::DataThread;
 use crate::net::error::{CloseCode, removed_text, says_removed};
 use crate::net::hello::PeerStanding;
 use crate::net::link::PeerLink;
 use crate::net::log_throttle::LogThrottle;
+use crate::net::pairing::PendingPairs;
 use crate::net::peer::PeerEvent;
 use crate::net::peer_message::PeerMsg;
+use crate::net::plane::Plane;
 use crate::net::slots::{PeerSlot, PeerSpec};
 use crate::net::streams::ServiceReceivers;
 use crate::net::tls_identity::TlsIdentity;
+use crate::net::transport::BoundEndpoints;
 use crate::net::{Peer, PeerStatus, PeerTable, SendError};
 use crate::wire::hello::HelloMessage;
 
@@ -37,11 +41,15 @@ pub(super) struct NetShared {
     pub options: NetOptions,
     /// Where it listens.
     pub addr: SocketAddr,
-    /// The socket.
-    pub endpoint: Endpoint,
+    /// By [`Plane`].
+    pub endpoints: [Endpoint; 2],
+    /// Runs the data plane.
+    pub data_thread: Arc<DataThread>,
+    /// Hellos that wait for their data connection.
+    pub pairs: PendingPairs,
     /// How to dial and to accept.
     pub tls_identity: TlsIdentity,
-    /// The runtime that everything runs on.
+    /// The runtime of the control plane.
     pub runtime: Handle,
     /// The peers; replaced as a whole, so that a look-up takes no lock.
     slots: ArcSwap<PeerSlots>,
@@ -63,9 +71,7 @@ pub(super) struct NetShared {
 pub(super) struct NetParts {
     pub hello: HelloMessage,
     pub options: NetOptions,
-    pub addr: SocketAddr,
-    pub endpoint: Endpoint,
-    pub tls_identity: TlsIdentity,
+    pub bound: BoundEndpoints,
     pub runtime: Handle,
     pub peers: Vec<PeerSpec>,
 }
@@ -73,12 +79,15 @@ pub(super) struct NetParts {
 impl NetShared {
     /// All peers down.
     pub(super) fn new(parts: NetParts) -> Self {
-        let NetParts { hello, options, addr, endpoint, tls_identity, runtime, peers } = parts;
+        let NetParts { hello, options, bound, runtime, peers } = parts;
+        let BoundEndpoints { addr, endpoints, data_thread, tls_identity } = bound;
         let shared = Self {
             hello,
             options,
             addr,
-            endpoint,
+            endpoints,
+            data_thread,
+            pairs: PendingPairs::default(),
             tls_identity,
             runtime,
             slots: ArcSwap::default(),
@@ -101,6 +110,11 @@ impl NetShared {
     /// The cluster.
     pub(super) fn cluster(&self) -> ClusterId {
         self.hello.cluster
+    }
+
+    /// The endpoint of a plane.
+    pub(super) fn endpoint(&self, plane: Plane) -> &Endpoint {
+        &self.endpoints[plane as usize]
     }
 
     /// A number for a new connection, larger than those before.
@@ -225,7 +239,7 @@ impl NetShared {
         self.update(node, |status| {
             status.up = Some(link.peer);
             status.since = Instant::now();
-            status.rtt = Some(link.conn.rtt());
+            status.rtt = Some(link.rtt());
             status.last_error = None;
         });
         Ok(())
@@ -234,7 +248,7 @@ impl NetShared {
     /// Notes that the connection to a peer is gone. Does nothing when it was down before.
     pub(super) fn set_down(&self, slot: &Arc<PeerSlot>, why: &str) {
         if let Some(link) = slot.clear_link() {
-            self.hear_end(slot.node, &link.conn);
+            self.hear_end(slot.node, link.cause());
             self.is_down(slot, why);
         }
     }
@@ -274,10 +288,8 @@ impl NetShared {
     }
 
     /// Notes whether the peer ended the connection because this node was removed.
-    pub(super) fn hear_end(&self, node: NodeId, conn: &quinn::Connection) {
-        if conn.close_reason().is_some_and(|reason| says_removed(&reason))
-            && self.slot(node).is_some()
-        {
+    pub(super) fn hear_end(&self, node: NodeId, cause: Option<&ConnectionError>) {
+        if cause.is_some_and(says_removed) && self.slot(node).is_some() {
             self.told_removed.lock().insert(node);
         }
     }
@@ -296,7 +308,7 @@ impl NetShared {
             let table = Arc::make_mut(table);
             for link in &links {
                 if let Some(status) = table.get_mut(&link.peer.node) {
-                    status.rtt = status.up.is_some().then(|| link.conn.rtt());
+                    status.rtt = status.up.is_some().then(|| link.rtt());
                 }
             }
             false

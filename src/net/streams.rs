@@ -1,5 +1,5 @@
-//! The tasks of a connection: one that writes and one that reads per service, and the loop that
-//! takes what the peer opens. They end with the connection.
+//! The tasks of a connection: one that writes and one that reads per service, and those that take
+//! datagrams and bulk streams. They end with the connection.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -7,13 +7,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quinn::{ReadError, ReadExactError, RecvStream, SendStream, WriteError};
-use tokio::task::{JoinError, JoinSet};
+use quinn::{ConnectionError, ReadError, ReadExactError, RecvStream, SendStream, WriteError};
 
 use crate::net::error::{CloseCode, ProtocolFault};
 use crate::net::frame::{Frame, FrameDecoder, FrameKind};
 use crate::net::link::PeerLink;
 use crate::net::outbox::OutboxState;
+use crate::net::plane::Plane;
 use crate::net::{BulkStream, Inbound, Reply, RequestError, ServiceId};
 use crate::wire::MalformedMessage;
 
@@ -29,85 +29,22 @@ const PIECES: usize = 32;
 pub(super) type ServiceReceivers = [Option<Arc<dyn Inbound>>; ServiceId::ALL.len()];
 
 /// How a task of a connection ended without a fault.
-enum TaskEnd {
+pub(super) enum TaskEnd {
+    /// The peer has opened the stream of a service.
+    Opened(RecvStream),
+    /// The peer has opened a bulk stream.
+    Bulk((SendStream, RecvStream)),
+    /// The connection has ended.
+    Closed(ConnectionError),
     /// All that was queued for one service was taken by the peer.
     Drained,
     /// Anything else.
     Other,
 }
 
-/// Serves a connection until it ends; returns the reason.
-pub(super) async fn serve(link: Arc<PeerLink>, inbounds: ServiceReceivers) -> String {
-    let inbounds = Arc::new(inbounds);
-    let mut tasks = JoinSet::new();
-    for service in ServiceId::ALL {
-        tasks.spawn(write(Arc::clone(&link), service));
-    }
-    tasks.spawn(read_datagrams(Arc::clone(&link), Arc::clone(&inbounds)));
-    let mut writers = ServiceId::ALL.len();
-    loop {
-        tokio::select! {
-            _ = link.conn.closed() => break,
-            stream = link.conn.accept_uni() => if let Ok(stream) = stream {
-                tasks.spawn(read(Arc::clone(&link), Arc::clone(&inbounds), stream));
-            },
-            streams = link.conn.accept_bi() => if let Ok(streams) = streams {
-                tasks.spawn(accept_bulk(Arc::clone(&link), Arc::clone(&inbounds), streams));
-            },
-            Some(ended) = tasks.join_next() => judge(&link, ended, &mut writers),
-        }
-    }
-    link.drain();
-    if link.was_closed_here() {
-        tasks.shutdown().await;
-    } else {
-        // What arrived before the end is still delivered: it may be the last results of a peer that
-        // stops.
-        while let Ok(stream) = link.conn.accept_uni().await {
-            tasks.spawn(read(Arc::clone(&link), Arc::clone(&inbounds), stream));
-        }
-        while let Some(ended) = tasks.join_next().await {
-            judge(&link, ended, &mut writers);
-        }
-    }
-    link.bury();
-    link.ended().unwrap_or_else(|| "it ended".to_owned())
-}
-
-/// Closes the connection when one of its tasks failed, or when all that was queued was sent.
-fn judge(
-    link: &PeerLink,
-    ended: Result<Result<TaskEnd, ProtocolFault>, JoinError>,
-    writers: &mut usize,
-) {
-    let fault = match ended {
-        Ok(Ok(TaskEnd::Other)) => return,
-        Ok(Ok(TaskEnd::Drained)) => {
-            *writers -= 1;
-            if *writers > 0 || link.conn.close_reason().is_some() {
-                return;
-            }
-            ProtocolFault { code: CloseCode::Stopping, why: "this node is stopping".to_owned() }
-        }
-        Ok(Err(fault)) => fault,
-        // A receiver panicked, so messages are missing: the peer must connect again.
-        Err(error) => {
-            tracing::error!(%error, "a task of the connection failed");
-            ProtocolFault {
-                code: CloseCode::Internal,
-                why: "a task of the connection failed".to_owned(),
-            }
-        }
-    };
-    if fault.code == CloseCode::Malformed {
-        tracing::warn!(why = fault.why, "the connection is closed: the peer broke the protocol");
-    }
-    link.close(&fault);
-}
-
 /// Writes what is queued for a service, all there is at a time. The stream is opened with the
 /// first frame.
-async fn write(link: Arc<PeerLink>, service: ServiceId) -> Result<TaskEnd, ProtocolFault> {
+pub(super) async fn write(link: &PeerLink, service: ServiceId) -> Result<TaskEnd, ProtocolFault> {
     let outbox = &link.lane(service).outbox;
     let mut batch = Vec::new();
     let mut open: Option<SendStream> = None;
@@ -117,7 +54,9 @@ async fn write(link: Arc<PeerLink>, service: ServiceId) -> Result<TaskEnd, Proto
         let stream = match &mut open {
             Some(stream) => stream,
             None => {
-                let Ok(stream) = link.conn.open_uni().await else { return Ok(TaskEnd::Other) };
+                let Ok(stream) = link.conn(service.plane()).open_uni().await else {
+                    return Ok(TaskEnd::Other);
+                };
                 batch.insert(0, Bytes::copy_from_slice(&[service as u8]));
                 // Fails only if the stream is closed, which the write below notices.
                 let _ = stream.set_priority(service.priority());
@@ -142,9 +81,10 @@ async fn write(link: Arc<PeerLink>, service: ServiceId) -> Result<TaskEnd, Proto
 }
 
 /// Reads a stream of the peer and hands its frames on.
-async fn read(
-    link: Arc<PeerLink>,
-    inbounds: Arc<ServiceReceivers>,
+pub(super) async fn read(
+    link: &Arc<PeerLink>,
+    plane: Plane,
+    inbounds: &ServiceReceivers,
     mut stream: RecvStream,
 ) -> Result<TaskEnd, ProtocolFault> {
     let mut service = [0];
@@ -153,7 +93,14 @@ async fn read(
         Err(ReadExactError::FinishedEarly(_)) => return Err(broken("it opened an empty stream")),
         Err(ReadExactError::ReadError(error)) => return read_failed(&error),
     }
-    let (service, inbound) = served(&inbounds, service[0])?;
+    let (service, inbound) = served(inbounds, service[0])?;
+    if service.plane() != plane {
+        return Err(broken(&format!(
+            "it sent {} on the {} connection",
+            service.name(),
+            plane.name()
+        )));
+    }
     if link.lane(service).reading.swap(true, Ordering::AcqRel) {
         return Err(broken("it opened a second stream for a service"));
     }
@@ -171,7 +118,7 @@ async fn read(
             link.metrics.bytes_received.increment(piece.len() as u64);
             while let Some(frame) = decoder.next(&mut piece)? {
                 link.metrics.frames_received.increment(1);
-                deliver(&link, service, inbound, frame)?;
+                deliver(link, service, inbound, frame)?;
             }
         }
         // A peer that sends without pause must not occupy a thread.
@@ -206,15 +153,15 @@ fn deliver(
     }
 }
 
-async fn read_datagrams(
-    link: Arc<PeerLink>,
-    inbounds: Arc<ServiceReceivers>,
+pub(super) async fn read_datagrams(
+    link: &PeerLink,
+    inbounds: &ServiceReceivers,
 ) -> Result<TaskEnd, ProtocolFault> {
-    while let Ok(bytes) = link.conn.read_datagram().await {
+    while let Ok(bytes) = link.conn(Plane::Control).read_datagram().await {
         let Some((service, bytes)) = bytes.split_first() else {
             return Err(broken("it sent an empty datagram"));
         };
-        let (_, inbound) = served(&inbounds, *service)?;
+        let (_, inbound) = served(inbounds, *service)?;
         inbound.datagram(link.peer, bytes)?;
         tokio::task::coop::consume_budget().await;
     }
@@ -222,9 +169,9 @@ async fn read_datagrams(
 }
 
 /// Reads the head of a bulk stream and hands the stream on.
-async fn accept_bulk(
-    link: Arc<PeerLink>,
-    inbounds: Arc<ServiceReceivers>,
+pub(super) async fn accept_bulk(
+    link: &PeerLink,
+    inbounds: &ServiceReceivers,
     (send, mut recv): (SendStream, RecvStream),
 ) -> Result<TaskEnd, ProtocolFault> {
     let read = tokio::time::timeout(BULK_HEAD_TIMEOUT, read_bulk_head(&mut recv)).await;
@@ -234,7 +181,7 @@ async fn accept_bulk(
         Ok(Err(fault)) => return Err(fault),
         Err(_) => return Err(broken("it opened a bulk stream and did not say for what")),
     };
-    let (_, inbound) = served(&inbounds, service)?;
+    let (_, inbound) = served(inbounds, service)?;
     inbound.bulk(link.peer, &head, BulkStream { send, recv })?;
     Ok(TaskEnd::Other)
 }

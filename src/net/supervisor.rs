@@ -5,7 +5,7 @@
 //! | [`NetChild::Peer`]: the actor of a peer, one per peer; stopped when the peer is removed | its connection is closed, the peer is down; restarted after [`RESTART_PAUSE`] | flushes and closes its connection |
 //! | [`NetChild::Acceptor`]: the task that accepts connections | restarted after [`RESTART_PAUSE`] | aborted |
 //!
-//! The tasks of a connection are watched by the connection's own loop (`streams.rs`): if one fails,
+//! The tasks of a connection are watched by the connection's own loop (`serving.rs`): if one fails,
 //! the connection closes, and the peer's actor is told.
 
 use std::collections::HashMap;
@@ -22,6 +22,7 @@ use crate::net::actor::PeerActor;
 use crate::net::handshake;
 use crate::net::peer::PeerEvent;
 use crate::net::peer_message::PeerMsg;
+use crate::net::plane::Plane;
 use crate::net::shared::NetShared;
 use crate::net::slots::PeerSlot;
 
@@ -76,7 +77,7 @@ impl Actor for NetSupervisor {
         myself: ActorRef<NetSupervisorMessage>,
         shared: Arc<NetShared>,
     ) -> Result<NetSupervisorState, ActorProcessingErr> {
-        shared.tls_identity.open(&shared.endpoint);
+        shared.tls_identity.open(&shared.endpoints);
         let mut state =
             NetSupervisorState { shared, peers: HashMap::new(), accepting: None, closing: false };
         state.peers_changed(&myself).await?;
@@ -180,7 +181,8 @@ impl NetSupervisorState {
     }
 
     fn accept(&mut self, myself: ActorRef<NetSupervisorMessage>) {
-        let task = tokio::spawn(accept_all(Arc::clone(&self.shared)));
+        let planes = Plane::BOTH.map(|plane| accept_all(Arc::clone(&self.shared), plane));
+        let task = tokio::spawn(futures_util::future::join_all(planes));
         self.accepting = Some(task.abort_handle());
         tokio::spawn(async move {
             // Otherwise it was aborted, or the endpoint closed.
@@ -197,7 +199,7 @@ impl NetSupervisorState {
 
     fn close(&mut self) {
         self.closing = true;
-        self.shared.tls_identity.close(&self.shared.endpoint);
+        self.shared.tls_identity.close(&self.shared.endpoints);
         self.stop_accepting();
         for slot in self.peers.values() {
             slot.tell(PeerMsg::Event(PeerEvent::Stop));
@@ -219,14 +221,14 @@ impl Drop for NetSupervisorState {
 
 /// Accepts connections until the endpoint closes. Those beyond [`MAX_HANDSHAKES`] are refused at
 /// once: the dialer tries again.
-async fn accept_all(shared: Arc<NetShared>) {
+async fn accept_all(shared: Arc<NetShared>, plane: Plane) {
     let permits = Arc::new(Semaphore::new(MAX_HANDSHAKES));
-    while let Some(incoming) = shared.endpoint.accept().await {
+    while let Some(incoming) = shared.endpoint(plane).accept().await {
         match Arc::clone(&permits).try_acquire_owned() {
             Ok(permit) => {
                 let shared = Arc::clone(&shared);
                 tokio::spawn(async move {
-                    welcome(&shared, incoming).await;
+                    welcome(&shared, plane, incoming).await;
                     drop(permit);
                 });
             }
@@ -235,9 +237,9 @@ async fn accept_all(shared: Arc<NetShared>) {
     }
 }
 
-async fn welcome(shared: &NetShared, incoming: Incoming) {
+async fn welcome(shared: &NetShared, plane: Plane, incoming: Incoming) {
     let from = incoming.remote_address();
-    match handshake::accept(shared, incoming).await {
+    match handshake::accept(shared, plane, incoming).await {
         Ok(None) => {}
         Ok(Some(established)) => {
             shared.tell(established.hello.node, PeerMsg::Arrived(established));

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 
 use crate::net::identity::NodeIdentity;
 use crate::net::identity_error::IdentityError;
+use crate::net::plane::Plane;
 use crate::net::tls;
 
 /// Most incoming connections that wait for their handshake.
@@ -17,8 +18,8 @@ const MAX_INCOMING: usize = 256;
 
 /// How connections begin with one identity.
 struct CurrentIdentity {
-    /// To dial a peer.
-    dial: ClientConfig,
+    /// To dial a peer, by [`Plane`].
+    dial: [ClientConfig; 2],
     /// To prove a new key to a peer that there is a connection to.
     renew: ClientConfig,
     /// The generation of the certificate.
@@ -27,13 +28,21 @@ struct CurrentIdentity {
 
 /// How to accept, and whether to.
 struct ConnectionEntrance {
-    config: ServerConfig,
+    config: [ServerConfig; 2],
     open: bool,
+}
+
+impl ConnectionEntrance {
+    fn apply(&self, endpoints: &[Endpoint; 2]) {
+        for (endpoint, config) in endpoints.iter().zip(&self.config) {
+            endpoint.set_server_config(self.open.then(|| config.clone()));
+        }
+    }
 }
 
 /// The identity with which an endpoint dials and accepts, and whether it accepts connections.
 pub(super) struct TlsIdentity {
-    transport: Arc<TransportConfig>,
+    transport: [Arc<TransportConfig>; 2],
     current: ArcSwap<CurrentIdentity>,
     entrance: Mutex<ConnectionEntrance>,
     identity: watch::Sender<Arc<NodeIdentity>>,
@@ -43,7 +52,7 @@ impl TlsIdentity {
     /// An identity that does not accept connections yet.
     pub(super) fn new(
         identity: NodeIdentity,
-        transport: Arc<TransportConfig>,
+        transport: [Arc<TransportConfig>; 2],
     ) -> Result<Self, IdentityError> {
         let (current, config) = prepare(&identity, &transport)?;
         Ok(Self {
@@ -55,38 +64,37 @@ impl TlsIdentity {
     }
 
     /// Accepts connections from now on.
-    pub(super) fn open(&self, endpoint: &Endpoint) {
+    pub(super) fn open(&self, endpoints: &[Endpoint; 2]) {
         let mut entrance = self.entrance.lock();
         entrance.open = true;
-        endpoint.set_server_config(Some(entrance.config.clone()));
+        entrance.apply(endpoints);
     }
 
     /// Accepts no connections any more.
-    pub(super) fn close(&self, endpoint: &Endpoint) {
-        self.entrance.lock().open = false;
-        endpoint.set_server_config(None);
+    pub(super) fn close(&self, endpoints: &[Endpoint; 2]) {
+        let mut entrance = self.entrance.lock();
+        entrance.open = false;
+        entrance.apply(endpoints);
     }
 
     /// Connections that begin from now on show this identity.
     pub(super) fn replace(
         &self,
         identity: NodeIdentity,
-        endpoint: &Endpoint,
+        endpoints: &[Endpoint; 2],
     ) -> Result<(), IdentityError> {
         let (current, config) = prepare(&identity, &self.transport)?;
         let mut entrance = self.entrance.lock();
-        if entrance.open {
-            endpoint.set_server_config(Some(config.clone()));
-        }
         entrance.config = config;
+        entrance.apply(endpoints);
         self.current.store(Arc::new(current));
         self.identity.send_replace(Arc::new(identity));
         Ok(())
     }
 
     /// How to dial a peer.
-    pub(super) fn dial(&self) -> ClientConfig {
-        self.current.load().dial.clone()
+    pub(super) fn dial(&self, plane: Plane) -> ClientConfig {
+        self.current.load().dial[plane as usize].clone()
     }
 
     /// How to prove a new key.
@@ -107,17 +115,19 @@ impl TlsIdentity {
 
 fn prepare(
     identity: &NodeIdentity,
-    transport: &Arc<TransportConfig>,
-) -> Result<(CurrentIdentity, ServerConfig), IdentityError> {
+    transport: &[Arc<TransportConfig>; 2],
+) -> Result<(CurrentIdentity, [ServerConfig; 2]), IdentityError> {
     let tls = tls::configs(identity)?;
-    let client = |crypto| {
+    let client = |crypto, plane: Plane| {
         let mut config = ClientConfig::new(crypto);
-        config.transport_config(Arc::clone(transport));
+        config.transport_config(Arc::clone(&transport[plane as usize]));
+        config.initial_dst_cid_provider(Arc::new(move || plane.connection_id()));
         config
     };
     let generation = identity.shown()?.stamp.generation;
-    let current = CurrentIdentity { dial: client(tls.dial), renew: client(tls.renew), generation };
-    Ok((current, server(tls.server, transport)))
+    let dial = Plane::BOTH.map(|plane| client(tls.dial.clone(), plane));
+    let current = CurrentIdentity { dial, renew: client(tls.renew, Plane::Control), generation };
+    Ok((current, transport.each_ref().map(|transport| server(Arc::clone(&tls.server), transport))))
 }
 
 /// How to accept.

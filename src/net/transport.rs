@@ -1,6 +1,6 @@
-//! The QUIC endpoint and its limits.
+//! The QUIC endpoints of both planes, and their limits.
 
-use std::net::{SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,12 +8,16 @@ use quinn::congestion::CubicConfig;
 use quinn::crypto::HmacKey;
 use quinn::{
     AckFrequencyConfig, ConnectionId, ConnectionIdGenerator, Endpoint, EndpointConfig, IdleTimeout,
-    MtuDiscoveryConfig, TokioRuntime, TransportConfig, VarInt,
+    MtuDiscoveryConfig, Runtime, TokioRuntime, TransportConfig, VarInt,
 };
+use tokio::runtime::Handle;
 
 use crate::config::NetOptions;
+use crate::net::data_thread::DataThread;
 use crate::net::error::NetError;
 use crate::net::identity::NodeIdentity;
+use crate::net::plane::Plane;
+use crate::net::port::{self, SortingSocket};
 use crate::net::tls_identity::TlsIdentity;
 use crate::net::{ServiceId, tls};
 
@@ -38,53 +42,67 @@ const INITIAL_WINDOW: u64 = 256 << 10;
 const ACK_EVERY: u32 = 10;
 /// Bytes of datagrams held in each direction; more are dropped, which load reports survive.
 const DATAGRAM_BUFFER: usize = 64 << 10;
-/// What we ask the kernel to hold for the socket; it may give less.
-const SOCKET_BUFFER: usize = 4 << 20;
-/// An endpoint, and its identity.
-pub(super) struct BoundEndpoint {
-    /// Where it listens.
+/// How many times longer the data connection may be silent. The control connection decides whether
+/// a peer lives; this only ends a pair of which one half is stuck.
+const DATA_PATIENCE: u32 = 5;
+
+/// The endpoints of a port, and their identity.
+pub(super) struct BoundEndpoints {
+    /// Where they listen.
     pub addr: SocketAddr,
-    /// The endpoint.
-    pub endpoint: Endpoint,
-    /// How it dials and accepts.
+    /// By [`Plane`].
+    pub endpoints: [Endpoint; 2],
+    /// Runs that of the data plane.
+    pub data_thread: Arc<DataThread>,
+    /// How they dial and accept.
     pub tls_identity: TlsIdentity,
 }
 
-/// Binds the socket. It neither dials nor accepts yet.
+/// Binds the port, within `runtime`. Nothing dials or accepts yet.
 pub(super) fn bind(
     listen: SocketAddr,
     identity: &NodeIdentity,
     options: &NetOptions,
-) -> Result<BoundEndpoint, NetError> {
+    runtime: &Handle,
+) -> Result<BoundEndpoints, NetError> {
     let failed = |source| NetError::Bind { addr: listen, source };
-    let endpoint = endpoint_config(identity)?;
-    let tls_identity = TlsIdentity::new(identity.clone(), Arc::new(transport(options)?))?;
-    let socket = UdpSocket::bind(listen).map_err(failed)?;
-    let addr = socket.local_addr().map_err(failed)?;
-    // A larger buffer only loses fewer packets in a burst, so an error is ignored.
-    let _ = rustix::net::sockopt::set_socket_recv_buffer_size(&socket, SOCKET_BUFFER);
-    let _ = rustix::net::sockopt::set_socket_send_buffer_size(&socket, SOCKET_BUFFER);
-    let runtime = Arc::new(TokioRuntime);
-    let mut endpoint = Endpoint::new(endpoint, None, socket, runtime).map_err(failed)?;
-    endpoint.set_default_client_config(tls_identity.dial());
-    Ok(BoundEndpoint { addr, endpoint, tls_identity })
+    let transports = [transport(options, Plane::Control)?, transport(options, Plane::Data)?];
+    let tls_identity = TlsIdentity::new(identity.clone(), transports.map(Arc::new))?;
+    let [control, data] = port::bind(listen).map_err(failed)?;
+    let addr = control.local_addr().map_err(failed)?;
+    let control = TokioRuntime.wrap_udp_socket(control).map_err(failed)?;
+    let data_thread = DataThread::start(runtime).map_err(failed)?;
+    let data = data_thread.wrap_udp_socket(data).map_err(failed)?;
+    let [control, data] = SortingSocket::pair(&[control, data]);
+    let endpoint = |plane, socket: Arc<SortingSocket>, runtime: Arc<dyn Runtime>| {
+        let config = endpoint_config(identity, plane)?;
+        Endpoint::new_with_abstract_socket(config, None, socket, runtime).map_err(failed)
+    };
+    let control = endpoint(Plane::Control, control, Arc::new(TokioRuntime))?;
+    let data = endpoint(Plane::Data, data, data_thread.clone())?;
+    Ok(BoundEndpoints { addr, endpoints: [control, data], data_thread, tls_identity })
 }
 
-fn endpoint_config(identity: &NodeIdentity) -> Result<EndpointConfig, NetError> {
+fn endpoint_config(identity: &NodeIdentity, plane: Plane) -> Result<EndpointConfig, NetError> {
     // The key follows from the private key, which outlives the process: a restarted node can tell
     // a peer that its connection is gone, and the peer need not wait for silence to know.
     let key = tls::key(identity)?;
     let reset = blake3::derive_key("faasm net 2026 stateless reset", key.secret_der());
     let mut config = EndpointConfig::new(Arc::new(ResetKey(reset)));
     config
-        .cid_generator(|| Box::new(RandomIds))
+        .cid_generator(move || Box::new(RandomIds(plane)))
         .max_udp_payload_size(MAX_PACKET)
         .map_err(|error| NetError::Options(error.to_string()))?;
     Ok(config)
 }
 
-fn transport(options: &NetOptions) -> Result<TransportConfig, NetError> {
-    let silence = IdleTimeout::try_from(options.silence)
+fn transport(options: &NetOptions, plane: Plane) -> Result<TransportConfig, NetError> {
+    let (patience, bidi_streams) = match plane {
+        // That of the hello.
+        Plane::Control => (1, 1),
+        Plane::Data => (DATA_PATIENCE, BULK_STREAMS),
+    };
+    let silence = IdleTimeout::try_from(options.silence.saturating_mul(patience))
         .map_err(|_| NetError::Options("`silence` is too long".to_owned()))?;
     let mut mtu = MtuDiscoveryConfig::default();
     mtu.upper_bound(MAX_PACKET);
@@ -95,9 +113,9 @@ fn transport(options: &NetOptions) -> Result<TransportConfig, NetError> {
     let mut transport = TransportConfig::default();
     transport
         .max_idle_timeout(Some(silence))
-        .keep_alive_interval(Some(options.keep_alive))
+        .keep_alive_interval(Some(options.keep_alive.saturating_mul(patience)))
         .max_concurrent_uni_streams(VarInt::from_u32(ServiceId::ALL.len() as u32))
-        .max_concurrent_bidi_streams(VarInt::from_u32(BULK_STREAMS))
+        .max_concurrent_bidi_streams(VarInt::from_u32(bidi_streams))
         .stream_receive_window(VarInt::from_u32(STREAM_WINDOW))
         .receive_window(VarInt::from_u32(WINDOW))
         .send_window(u64::from(WINDOW))
@@ -111,21 +129,18 @@ fn transport(options: &NetOptions) -> Result<TransportConfig, NetError> {
     Ok(transport)
 }
 
-/// Connection ids without structure. quinn's default ids carry a check under a key of the process,
-/// by which a restarted node would ignore packets of its former life instead of answering them
-/// with a reset.
-struct RandomIds;
-
-/// Bytes of a connection id.
-const ID_LEN: usize = 8;
+/// Connection ids that tell only their plane. quinn's default ids carry a check under a key of the
+/// process, by which a restarted node would ignore packets of its former life instead of answering
+/// them with a reset.
+pub(super) struct RandomIds(pub Plane);
 
 impl ConnectionIdGenerator for RandomIds {
     fn generate_cid(&mut self) -> ConnectionId {
-        ConnectionId::new(&rand::random::<[u8; ID_LEN]>())
+        self.0.connection_id()
     }
 
     fn cid_len(&self) -> usize {
-        ID_LEN
+        self.0.id_len()
     }
 
     fn cid_lifetime(&self) -> Option<Duration> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use faasm::config::ClusterConfig;
 use faasm::id::{ClusterId, Incarnation, NodeId};
-use faasm::net::{CertName, CertificateAuthority, NodeIdentity};
+use faasm::net::{CertName, CertificateAuthority, NodeIdentity, fuzzing};
 use faasm::node::TLS_DIR;
 use faasm::wire::hello::HelloMessage;
 use quinn::crypto::rustls::QuicClientConfig;
@@ -31,6 +31,7 @@ pub enum Shows {
 /// The intruder: it has the place of node 1, which is down, and looks at node 2.
 pub struct Intruder {
     endpoint: Endpoint,
+    config: ClientConfig,
     victim: SocketAddr,
     cluster: ClusterId,
     name: String,
@@ -55,9 +56,10 @@ impl Intruder {
         };
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
         let mut endpoint = Endpoint::client(any).expect("a socket");
-        endpoint.set_default_client_config(client(&of_one.ca_pem, identity.as_ref()));
+        let config = client(&of_one.ca_pem, identity.as_ref());
+        endpoint.set_default_client_config(config.clone());
         let name = CertName { node: NodeId(2), cluster: id }.to_string();
-        Self { endpoint, victim, cluster: id, name }
+        Self { endpoint, config, victim, cluster: id, name }
     }
 
     /// Where the victim listens.
@@ -75,17 +77,18 @@ impl Intruder {
         self.endpoint.connect(self.victim, &self.name).expect("a name").await
     }
 
-    /// A connection that is a peer's.
-    pub async fn enter(&self) -> Option<Connection> {
+    /// The control and the data connection of a peer.
+    pub async fn enter(&self) -> Option<(Connection, Connection)> {
         let conn = self.dial().await.ok()?;
         let (mut send, mut recv) = conn.open_bi().await.ok()?;
         let hello = self.hello().encode();
         send.write_all(&hello).await.ok()?;
         let mut theirs = vec![0; hello.len()];
         recv.read_exact(&mut theirs).await.ok()?;
+        let data = fuzzing::data_connection(&conn, self.config.clone(), &self.name).await?;
         send.write_all(&[1]).await.ok()?;
         send.finish().ok()?;
-        Some(conn)
+        Some((conn, data))
     }
 }
 

@@ -5,18 +5,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quinn::crypto::rustls::QuicClientConfig;
-use quinn::{Connection, ConnectionError, Endpoint, VarInt};
+use quinn::{ClientConfig, Connection, ConnectionError, Endpoint, VarInt};
 use rustls::RootCertStore;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
 use super::harness::{PATIENCE, TestAuthority, TestNode, connect, note};
-use crate::config::NetOptions;
 use crate::id::{Incarnation, NodeId};
 use crate::net::error::CloseCode;
 use crate::net::frame::{self, FrameKind, HEADER, MAX_BODY};
 use crate::net::pending::MAX_PENDING;
-use crate::net::{CertName, ServiceId, transport};
+use crate::net::plane::Plane;
+use crate::net::tls_identity::TlsIdentity;
+use crate::net::{CertName, ServiceId, fuzzing};
 use crate::wire::hello::{HelloMessage, PREFIX_LEN};
 use crate::wire::{self, MAX_HEAD};
 
@@ -26,28 +27,45 @@ const THREE: NodeId = NodeId(3);
 const CALLS: u8 = ServiceId::Calls as u8;
 
 /// A program with the certificate of node 1 that says a proper hello to node 2.
-async fn intruder(authority: &TestAuthority, victim: &TestNode) -> (Endpoint, Connection) {
-    let (endpoint, conn) = stranger(authority, victim).await;
+/// Returns its control and its data connection.
+async fn intruder(authority: &TestAuthority, victim: &TestNode) -> (Connection, Connection) {
+    let (config, control) = stranger(authority, victim).await;
+    let data = greet(authority, &control, config).await;
+    victim.sees_up(ONE).await;
+    (control, data)
+}
+
+/// Says the hello, and dials the data connection with `config`.
+async fn greet(authority: &TestAuthority, conn: &Connection, config: ClientConfig) -> Connection {
     let (mut send, mut recv) = conn.open_bi().await.unwrap();
     let hello = HelloMessage::new(authority.0.cluster(), ONE, Incarnation(1)).encode();
     send.write_all(&hello).await.unwrap();
     let mut theirs = vec![0; hello.len()];
     recv.read_exact(&mut theirs).await.unwrap();
     assert_eq!(theirs[..PREFIX_LEN], hello[..PREFIX_LEN]);
+    let name = CertName { node: TWO, cluster: authority.0.cluster() }.to_string();
+    let data = fuzzing::data_connection(conn, config, &name).await.unwrap();
     send.write_all(&[1]).await.unwrap();
-    send.finish().unwrap();
-    victim.sees_up(ONE).await;
-    (endpoint, conn)
+    data
 }
 
-/// The same before its hello.
-async fn stranger(authority: &TestAuthority, victim: &TestNode) -> (Endpoint, Connection) {
+/// How to dial with a new certificate of node 1.
+fn as_node_one(authority: &TestAuthority) -> ClientConfig {
     let identity = authority.0.issue(ONE, &[]).unwrap();
-    let any = SocketAddr::from(([127, 0, 0, 1], 0));
-    let endpoint = transport::bind(any, &identity, &NetOptions::default()).unwrap().endpoint;
+    TlsIdentity::new(identity, Default::default()).unwrap().dial(Plane::Control)
+}
+
+/// Such a program before its hello.
+async fn stranger(authority: &TestAuthority, victim: &TestNode) -> (ClientConfig, Connection) {
+    let config = as_node_one(authority);
+    let endpoint = Endpoint::client(SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
     let name = CertName { node: victim.id, cluster: authority.0.cluster() }.to_string();
-    let conn = endpoint.connect(victim.net.local_addr(), &name).unwrap().await.unwrap();
-    (endpoint, conn)
+    let conn = endpoint
+        .connect_with(config.clone(), victim.net.local_addr(), &name)
+        .unwrap()
+        .await
+        .unwrap();
+    (config, conn)
 }
 
 /// Waits until the other end has closed the connection; returns its code and reason.
@@ -94,6 +112,7 @@ fn bad_streams() -> Vec<(Vec<u8>, &'static str)> {
         (header_with(|header| header[2] = 1), "must be zero"),
         (no_note, "malformed note"),
         (vec![99], "service 99 is not served here"),
+        (vec![ServiceId::Consensus as u8], "consensus on the data connection"),
         (vec![0], "service 0 is not served here"),
     ]
 }
@@ -106,7 +125,7 @@ async fn a_peer_that_breaks_the_protocol_loses_its_connection_and_nobody_else_do
     connect(&victim, &honest).await;
     let link = victim.sees_up(THREE).await;
     for (bytes, expected) in bad_streams() {
-        let (_endpoint, conn) = intruder(&authority, &victim).await;
+        let (_control, conn) = intruder(&authority, &victim).await;
         let _stream = stream_of(&conn, &bytes).await;
         let (code, reason) = closed(&conn).await;
         assert!(reason.contains(expected), "`{reason}` came for `{expected}`");
@@ -125,7 +144,7 @@ async fn streams_and_datagrams_that_no_peer_makes_end_the_connection() {
     victim.net.open();
     let whole = [&header_with(|_| ())[..], b"head"].concat();
     for case in 0..7 {
-        let (_endpoint, conn) = intruder(&authority, &victim).await;
+        let (control, conn) = intruder(&authority, &victim).await;
         let mut kept = Vec::new();
         let expected = match case {
             0 => {
@@ -152,11 +171,11 @@ async fn streams_and_datagrams_that_no_peer_makes_end_the_connection() {
                 "head that is too long"
             }
             5 => {
-                conn.send_datagram(Bytes::new()).unwrap();
+                control.send_datagram(Bytes::new()).unwrap();
                 "an empty datagram"
             }
             _ => {
-                conn.send_datagram(Bytes::from_static(b"\x63x")).unwrap();
+                control.send_datagram(Bytes::from_static(b"\x63x")).unwrap();
                 "service 99 is not served"
             }
         };
@@ -165,20 +184,30 @@ async fn streams_and_datagrams_that_no_peer_makes_end_the_connection() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_data_connection_with_another_certificate_is_refused() {
+    let authority = TestAuthority::new();
+    let victim = TestNode::start(authority.setup(2, &[1]));
+    victim.net.open();
+    let (_, control) = stranger(&authority, &victim).await;
+    let _data = greet(&authority, &control, as_node_one(&authority)).await;
+    victim.sees_error(ONE, "shows another certificate").await;
+}
+
 /// Whoever has a certificate may speak, but not without end before its hello.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hello_that_is_none_or_never_comes_is_refused() {
     let authority = TestAuthority::new();
     let victim = TestNode::start(authority.setup(2, &[1]));
     victim.net.open();
-    let (_endpoint, conn) = stranger(&authority, &victim).await;
+    let (_, conn) = stranger(&authority, &victim).await;
     let (mut send, _recv) = conn.open_bi().await.unwrap();
     send.write_all(b"GET / HTTP/1.1\r\n").await.unwrap();
     let (code, reason) = closed(&conn).await;
     assert!(reason.contains("does not begin as"), "{reason}");
     assert_eq!(code, CloseCode::Refused.into());
 
-    let (_endpoint, conn) = stranger(&authority, &victim).await;
+    let (_, conn) = stranger(&authority, &victim).await;
     let (_send, _recv) = conn.open_bi().await.unwrap();
     closed(&conn).await;
 }
@@ -216,7 +245,7 @@ async fn made_up_answers_change_nothing() {
     let authority = TestAuthority::new();
     let mut victim = TestNode::start(authority.setup(2, &[1]));
     victim.net.open();
-    let (_endpoint, conn) = intruder(&authority, &victim).await;
+    let (_control, conn) = intruder(&authority, &victim).await;
     let mut bytes = vec![CALLS];
     for id in 1..1000 {
         bytes.extend_from_slice(&frame::header(FrameKind::Reply, id, 0, 0).unwrap());
@@ -237,7 +266,7 @@ async fn requests_beyond_the_limit_get_an_error_and_not_a_place() {
     let authority = TestAuthority::new();
     let mut victim = TestNode::start(authority.setup(2, &[1]));
     victim.net.open();
-    let (_endpoint, conn) = intruder(&authority, &victim).await;
+    let (_control, conn) = intruder(&authority, &victim).await;
     let archive = wire::encode(&note(1));
     let too_many = MAX_PENDING as u64 + 1;
     let mut bytes = vec![CALLS];

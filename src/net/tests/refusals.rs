@@ -85,12 +85,12 @@ async fn a_node_of_another_cluster_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_speaks_no_common_protocol_is_refused() {
     let authority = TestAuthority::new();
-    let newer = |hello: &mut HelloMessage| (hello.protocol_min, hello.protocol_max) = (8, 9);
+    let newer = |hello: &mut HelloMessage| (hello.protocol_min, hello.protocol_max) = (98, 99);
     let one = liar(authority.setup(1, &[2]), newer);
     let two = TestNode::start(authority.setup(2, &[1]));
     introduce(&one, &two);
     let known = format!("{PROTOCOL_MIN} to {PROTOCOL_MAX}");
-    let text = format!("n1 speaks protocol 8 to 9, n2 speaks {known}: upgrade the older one");
+    let text = format!("n1 speaks protocol 98 to 99, n2 speaks {known}: upgrade the older one");
     one.sees_error(TWO, &format!("n2 refused this node: {text}")).await;
     two.sees_error(ONE, &format!("refused by this node: {text}")).await;
 }

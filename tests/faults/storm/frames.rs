@@ -94,7 +94,7 @@ impl Storm {
         }
     }
 
-    async fn enter(&mut self) -> Option<Connection> {
+    async fn enter(&mut self) -> Option<(Connection, Connection)> {
         let conn = self.intruder.enter().await;
         self.tally.connections += 1;
         if conn.is_none() {
@@ -112,10 +112,10 @@ impl Storm {
 
     /// Frames that are what they should be, with content that makes no sense.
     async fn whole(&mut self, count: usize) {
-        let Some(conn) = self.enter().await else { return };
-        let reader = tokio::spawn(read_all(conn.clone()));
+        let Some((conn, data)) = self.enter().await else { return };
+        let readers = [&conn, &data].map(|conn| tokio::spawn(read_all(conn.clone())));
         let mut streams = Vec::new();
-        for service in [CONSENSUS, CALLS, BLOBS] {
+        for (service, conn) in [(CONSENSUS, &conn), (CALLS, &data), (BLOBS, &data)] {
             let Ok(mut stream) = conn.open_uni().await else { return };
             if stream.write_all(&[service]).await.is_err() {
                 return;
@@ -148,7 +148,7 @@ impl Storm {
         let _ = tokio::time::timeout(PATIENCE * 10, read).await;
         let why = last_words(&conn, Duration::ZERO).await;
         assert!(why.is_none(), "frames that are whole ended the connection: {why:?}");
-        reader.abort();
+        readers.iter().for_each(|reader| reader.abort());
         conn.close(0_u32.into(), b"");
     }
 
@@ -314,11 +314,12 @@ impl Storm {
 
     /// A stream with changed bytes, on a connection of its own.
     async fn broken(&mut self) {
-        let Some(conn) = self.enter().await else { return };
+        let Some((conn, data)) = self.enter().await else { return };
         let input = self.broken.input();
         let Some((service, frames)) = input.split_first() else { return };
-        let Ok(mut stream) = conn.open_uni().await else { return };
         let service = if *service < 8 { service % 3 + 1 } else { *service };
+        let plane = if service == CONSENSUS { &conn } else { &data };
+        let Ok(mut stream) = plane.open_uni().await else { return };
         let _ = stream.write_all(&[&[service], frames.get(1..).unwrap_or_default()].concat()).await;
         self.tally.broken += 1;
         let _ = stream.finish();
@@ -329,10 +330,10 @@ impl Storm {
 
     /// Streams that are never finished, heads that never come, lengths that cannot be.
     async fn strange(&mut self) {
-        let Some(conn) = self.enter().await else { return };
+        let Some((conn, data)) = self.enter().await else { return };
         let mut open = Vec::new();
         for _ in 0..40 {
-            let opened = tokio::time::timeout(Duration::from_millis(50), conn.open_bi()).await;
+            let opened = tokio::time::timeout(Duration::from_millis(50), data.open_bi()).await;
             let Ok(Ok((mut send, recv))) = opened else { break };
             let service = self.mutator.rng().random_range(1..4);
             let head = corpus::heads()[5].first().cloned().unwrap_or_default();

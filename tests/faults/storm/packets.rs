@@ -17,6 +17,9 @@ const SAMPLES: usize = 24;
 /// prove nothing.
 const BURST: usize = 64;
 const MOMENT: Duration = Duration::from_micros(1500);
+/// A slow victim gets up to so many, while more than so many bytes wait for it.
+const MOMENTS: usize = 20;
+const BACKLOG: u64 = 256 << 10;
 /// Handshakes, of each kind, for so many packets.
 const PACKETS_PER_HANDSHAKE: usize = 2_000;
 
@@ -46,7 +49,12 @@ pub fn send(cluster: &Processes, count: usize, seed: u64) {
             // What the kernel does not take is not sent.
             sent += usize::from(socket.send_to(&packet, intruder.victim()).is_ok());
         }
-        std::thread::sleep(MOMENT);
+        for _ in 0..MOMENTS {
+            std::thread::sleep(MOMENT);
+            if unread(intruder.victim()) < BACKLOG {
+                break;
+            }
+        }
     }
     let dropped = drops(intruder.victim()) - dropped;
     println!("{sent} packets, {whole} of full size; the socket dropped {dropped}");
@@ -109,10 +117,18 @@ async fn first_packets() -> Vec<Vec<u8>> {
 
 /// Packets that the kernel dropped because the socket at this address was full.
 fn drops(at: SocketAddr) -> u64 {
+    sum_of_sockets(at, |columns| columns.last()?.parse().ok())
+}
+
+/// Bytes that wait there.
+fn unread(at: SocketAddr) -> u64 {
+    sum_of_sockets(at, |columns| u64::from_str_radix(columns.get(4)?.split_once(':')?.1, 16).ok())
+}
+
+fn sum_of_sockets(at: SocketAddr, figure: impl Fn(&[&str]) -> Option<u64>) -> u64 {
     let table = std::fs::read_to_string("/proc/net/udp").unwrap_or_default();
     let port = format!(":{:04X}", at.port());
-    let line = table
-        .lines()
-        .find(|line| line.split_whitespace().nth(1).is_some_and(|local| local.ends_with(&port)));
-    line.and_then(|line| line.split_whitespace().last()?.parse().ok()).unwrap_or(0)
+    let rows = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+    let its = rows.filter(|columns| columns.get(1).is_some_and(|local| local.ends_with(&port)));
+    its.filter_map(|columns| figure(&columns)).sum()
 }

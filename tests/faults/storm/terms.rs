@@ -25,7 +25,7 @@ pub fn claim(cluster: &Processes, length: Duration) -> usize {
         let over = Instant::now() + length;
         let mut sent = 0;
         while Instant::now() < over {
-            let Some(conn) = intruder.enter().await else { continue };
+            let Some((conn, _data)) = intruder.enter().await else { continue };
             let Ok(mut stream) = conn.open_uni().await else { continue };
             if stream.write_all(&[1]).await.is_err() {
                 continue;

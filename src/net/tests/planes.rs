@@ -1,0 +1,129 @@
+//! The control plane keeps its time whatever the data plane does.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::harness::{TestAuthority, TestNode, connect, note, soon};
+use crate::net::plane::Plane;
+use crate::net::{Inbound, Peer, Replier, SendError, ServiceId};
+use crate::wire::MalformedMessage;
+
+/// A heartbeat that takes this long may cost a leader its office.
+const LATE: Duration = Duration::from_secs(1);
+static PIECE: [u8; 256 << 10] = [7; 256 << 10];
+
+/// Counts messages, and answers requests with the name of its thread.
+#[derive(Default)]
+struct ThreadEcho(AtomicUsize);
+
+impl Inbound for ThreadEcho {
+    fn message(&self, _: Peer, _: &[u8], _: Bytes) -> Result<(), MalformedMessage> {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn request(&self, _: Peer, _: &[u8], _: Bytes, reply: Replier) -> Result<(), MalformedMessage> {
+        let name = std::thread::current().name().unwrap_or_default().to_owned();
+        reply.send(&note(0), name.into());
+        Ok(())
+    }
+}
+
+/// A node that answers.
+struct WorkingNode {
+    node: TestNode,
+    echo: Arc<ThreadEcho>,
+}
+
+impl WorkingNode {
+    async fn pair() -> [Self; 2] {
+        let authority = TestAuthority::new();
+        let pair = [(1, 2), (2, 1)].map(|(me, peer)| {
+            let node = TestNode::start(authority.setup(me, &[peer]));
+            let echo = Arc::new(ThreadEcho::default());
+            node.net.register(ServiceId::Consensus, echo.clone());
+            node.net.register(ServiceId::Calls, echo.clone());
+            Self { node, echo }
+        });
+        connect(&pair[0].node, &pair[1].node).await;
+        pair
+    }
+
+    /// The thread of `other` that answers a request.
+    async fn ask(&self, other: &Self, service: ServiceId) -> Bytes {
+        self.node
+            .net
+            .request(other.node.id, service, &note(1), Bytes::new(), soon())
+            .await
+            .unwrap()
+            .body
+    }
+
+    fn fill_queue(&self, to: &Self) {
+        let send = || self.node.net.send(to.node.id, ServiceId::Calls, &note(2), PIECE[..].into());
+        assert_eq!((0..100_000).find_map(|_| send().err()), Some(SendError::Full(to.node.id)));
+    }
+}
+
+/// Heartbeats in both directions, each right after the sender's queue of calls was filled.
+async fn heartbeats_keep_their_time([one, two]: &[WorkingNode; 2]) {
+    for (from, to) in [(one, two), (two, one)].repeat(25) {
+        from.fill_queue(to);
+        timeout(LATE, from.ask(to, ServiceId::Consensus)).await.expect("a heartbeat is late");
+        sleep(Duration::from_millis(10)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn heartbeats_keep_their_time_while_streams_that_nobody_reads_fill_the_window() {
+    let pair = WorkingNode::pair().await;
+    let [one, two] = &pair;
+    let mut streams = Vec::new();
+    for _ in 0..8 {
+        streams.push(
+            one.node.net.bulk(two.node.id, ServiceId::Blobs, &note(3), soon()).await.unwrap(),
+        );
+    }
+    let mut writers = JoinSet::new();
+    for mut stream in streams {
+        writers
+            .spawn(async move { while stream.send.write_chunk(PIECE[..].into()).await.is_ok() {} });
+    }
+    let link = one.node.net.shared.link(two.node.id).unwrap();
+    let deadline = soon();
+    while link.conn(Plane::Data).stats().udp_tx.bytes < 16 << 20 {
+        assert!(Instant::now() < deadline, "the window was not filled");
+        sleep(Duration::from_millis(10)).await;
+    }
+    heartbeats_keep_their_time(&pair).await;
+    assert!(writers.try_join_next().is_none(), "a stream has ended");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn heartbeats_keep_their_time_while_both_nodes_send_all_they_can() {
+    let pair = WorkingNode::pair().await;
+    let deadline = soon();
+    while pair.iter().any(|node| node.echo.0.load(Ordering::Relaxed) < 16) {
+        assert!(Instant::now() < deadline, "the data stands still");
+        heartbeats_keep_their_time(&pair).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn when_one_connection_ends_both_are_made_again() {
+    for plane in Plane::BOTH {
+        let [one, two] = WorkingNode::pair().await;
+        let link = one.node.net.shared.link(two.node.id).unwrap();
+        link.conn(plane).close(0u32.into(), b"");
+        let newer = |up: Peer| up.link > link.peer.link;
+        one.node.sees(two.node.id, "up again", |status| status.up.is_some_and(newer)).await;
+        assert!(link.conn(plane.other()).close_reason().is_some());
+        assert_ne!(one.ask(&two, ServiceId::Consensus).await, "faasm-data");
+        assert_eq!(one.ask(&two, ServiceId::Calls).await, "faasm-data");
+    }
+}
