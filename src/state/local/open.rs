@@ -13,7 +13,7 @@ use super::table::CopySlot;
 use crate::errno::Errno;
 use crate::instance::values::{LockMode, MissingValue, ValuePart};
 use crate::state::global::Destination;
-use crate::wire::state::{MAX_PIECE, MAX_VALUE, PulledBytes, ValueVersion, WriteOp};
+use crate::wire::state::{CHUNK, MAX_PIECE, MAX_VALUE, PulledBytes, ValueVersion, WriteOp};
 
 /// Largest value: a function has no more addresses.
 const MOST: u64 = 1 << 32;
@@ -106,15 +106,28 @@ impl CallHoldings {
                     let done = pulled.done;
                     shared.charge(&copy, part_of(&pulled)).await?;
                     let over = OverwriteRule { absent: true, keep: false };
-                    pull::apply(shared, &copy, pulled, body, over).await?;
+                    let first = pull::apply(shared, &copy, pulled, body, over);
                     // Fetches the rest as of the same version, unless the value is too large for a
                     // function to map.
                     let wanted =
                         hint.map_or(0..0, |part| part.off..part.off.saturating_add(part.len));
                     let range = wanted.start..wanted.end.min(len);
-                    if done < range.end && range.end - range.start < MOST {
-                        let wish = PullRequest { range, absent: true, changed: true, keep: false };
-                        pull::pull(shared, &copy, to.clone(), wish).await?;
+                    if done >= range.end || range.end - range.start >= MOST {
+                        return first.await.map(|()| copy);
+                    }
+                    shared.charge(&copy, range.clone()).await?;
+                    let left = done.next_multiple_of(CHUNK)..range.end;
+                    let (rest, first) =
+                        tokio::join!(pull::rest(shared, &copy, to, left, (version, len)), first);
+                    first?;
+                    match rest {
+                        // The owner does not keep that version any more.
+                        Err(Errno::Again) => {
+                            let wish =
+                                PullRequest { range, absent: true, changed: true, keep: false };
+                            pull::pull(shared, &copy, to.clone(), wish).await?;
+                        }
+                        rest => rest?,
                     }
                 }
                 Ok(copy)

@@ -231,6 +231,29 @@ pub async fn begin(
     ask(shared, to, &PullSegment { range, since: None, also: Vec::new() }, None).await
 }
 
+/// Fetches the rest of what [`begin`] began, as of its version, into a copy that nobody has yet: there
+/// is nothing to scan, and no request need wait for another one.
+pub async fn rest(
+    shared: &Arc<LocalTierShared>,
+    copy: &Arc<LocalCopy>,
+    to: &Destination,
+    range: Range<u64>,
+    at: (ValueVersion, u64),
+) -> Result<(), Errno> {
+    let over = OverwriteRule { absent: true, keep: false };
+    let fetches = pieces(range).map(|segment| fetch(shared, copy, to, (segment, over), at));
+    futures_util::stream::iter(fetches).buffer_unordered(IN_FLIGHT).try_collect().await
+}
+
+/// Requests for all bytes of a range, each as long as an answer may be.
+fn pieces(range: Range<u64>) -> impl Iterator<Item = PullSegment> {
+    range.clone().step_by(MAX_PIECE).map(move |start| PullSegment {
+        range: start..range.end.min(start + MAX_PIECE as u64),
+        since: None,
+        also: Vec::new(),
+    })
+}
+
 async fn ask(
     shared: &Arc<LocalTierShared>,
     to: &Destination,
@@ -397,12 +420,7 @@ fn plan(
     // The owner may have bytes behind the end that is known here.
     if wish.absent {
         for run in runs.iter().filter(|run| run.seq.is_none()) {
-            let mut start = run.range.start;
-            while start < run.range.end {
-                let end = run.range.end.min(start + MAX_PIECE as u64);
-                segments.push(PullSegment { range: start..end, since: None, also: Vec::new() });
-                start = end;
-            }
+            segments.extend(pieces(run.range.clone()));
         }
     }
     segments
