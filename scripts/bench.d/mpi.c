@@ -1,6 +1,6 @@
 // What scripts/bench mpi measures: the same program for faasm and for another MPI.
 //
-// usage: mpi latency|bandwidth|barrier|allreduce COUNT|alltoall COUNT|jacobi N SWEEPS|nothing
+// usage: mpi latency|polling|bandwidth|barrier|allreduce COUNT|alltoall COUNT|jacobi N SWEEPS|nothing
 //
 // Rank 0 prints numbers: microseconds a time, MB/s for the bandwidth, seconds in all and in MPI for
 // jacobi.
@@ -20,8 +20,21 @@ static void *make(size_t bytes)
     return made;
 }
 
+// Receives by MPI_Recv, or by MPI_Test in a loop.
+static void receive(char *buffer, int bytes, int from, int polls)
+{
+    if (!polls) {
+        MPI_Recv(buffer, bytes, MPI_BYTE, from, 1, MPI_COMM_WORLD, MPI_STATUS_IGNORE);
+        return;
+    }
+    MPI_Request request;
+    MPI_Irecv(buffer, bytes, MPI_BYTE, from, 1, MPI_COMM_WORLD, &request);
+    for (int done = 0; !done;)
+        MPI_Test(&request, &done, MPI_STATUS_IGNORE);
+}
+
 // Half a round trip of so many bytes between ranks 0 and 1, in microseconds.
-static double half_trip(int bytes, int times)
+static double half_trip(int bytes, int times, int polls)
 {
     char *buffer = make((size_t)bytes);
     MPI_Barrier(MPI_COMM_WORLD);
@@ -29,9 +42,9 @@ static double half_trip(int bytes, int times)
     for (int turn = 0; turn < times; turn++) {
         if (rank == 0) {
             MPI_Send(buffer, bytes, MPI_BYTE, 1, 1, MPI_COMM_WORLD);
-            MPI_Recv(buffer, bytes, MPI_BYTE, 1, 1, MPI_COMM_WORLD, MPI_STATUS_IGNORE);
+            receive(buffer, bytes, 1, polls);
         } else if (rank == 1) {
-            MPI_Recv(buffer, bytes, MPI_BYTE, 0, 1, MPI_COMM_WORLD, MPI_STATUS_IGNORE);
+            receive(buffer, bytes, 0, polls);
             MPI_Send(buffer, bytes, MPI_BYTE, 0, 1, MPI_COMM_WORLD);
         }
     }
@@ -142,9 +155,10 @@ int main(int argc, char **argv)
     const char *what = argc > 1 ? argv[1] : "nothing";
     const int count = argc > 2 ? atoi(argv[2]) : 1;
     double found = 0;
-    if (strcmp(what, "latency") == 0) {
-        half_trip(8, 200);
-        found = half_trip(8, 5000);
+    const int polls = strcmp(what, "polling") == 0;
+    if (polls || strcmp(what, "latency") == 0) {
+        half_trip(8, 200, polls);
+        found = half_trip(8, 5000, polls);
     } else if (strcmp(what, "bandwidth") == 0) {
         bandwidth(2 << 20, 5);
         found = bandwidth(2 << 20, 40);

@@ -33,6 +33,15 @@ impl RankMemory {
         Ok(())
     }
 
+    /// Copies bytes out to the end of a vector, which need not be cleared for them first.
+    pub fn append_to(&self, at: u64, len: u64, into: &mut Vec<u8>) -> Result<()> {
+        for done in (0..len).step_by(MAX_PIN) {
+            let piece = usize::try_from(len - done).unwrap_or(MAX_PIN).min(MAX_PIN);
+            self.0.pin(at.saturating_add(done), piece).map_err(outside)?.append_to(into);
+        }
+        Ok(())
+    }
+
     /// Copies bytes in, all of them.
     pub fn write(&self, at: u64, bytes: &[u8]) -> Result<()> {
         let mut at = at;

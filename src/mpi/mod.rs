@@ -41,6 +41,7 @@ pub mod hints;
 pub mod memory;
 pub mod metrics;
 pub mod ops;
+pub mod polling;
 pub mod rank;
 pub mod topology;
 pub mod turns;

@@ -9,6 +9,7 @@ use super::engine::RankEndpoint;
 use super::error::{MpiError, Result, error};
 use super::group::ProcessGroup;
 use super::handles::HandleTable;
+use super::polling::RankPolling;
 use super::turns::RankTurn;
 
 /// Set in the contexts of `MPI_COMM_SELF`.
@@ -33,6 +34,8 @@ pub struct MpiRank {
     pub phase: InitPhase,
     /// What it does between its calls.
     pub turn: RankTurn,
+    /// Its tests that found nothing.
+    pub polling: RankPolling,
     /// `MPI_COMM_WORLD`.
     pub world: Arc<Communicator>,
     /// `MPI_COMM_SELF`.
@@ -68,6 +71,7 @@ impl MpiRank {
             endpoint,
             phase: InitPhase::Before,
             turn: RankTurn::default(),
+            polling: RankPolling::default(),
             world: Arc::new(world),
             itself: Arc::new(itself),
             comms: HandleTable::new(1),

@@ -145,6 +145,18 @@ impl MemoryPin<'_> {
         len
     }
 
+    /// Copies all its bytes to the end of a vector.
+    pub fn append_to(&self, into: &mut Vec<u8>) {
+        into.reserve(self.len);
+        // SAFETY: as in `read`; `reserve` has made room for the bytes, and all of them are written
+        // before they count. Test: `a_pin_is_appended_behind_what_a_vector_has`.
+        unsafe {
+            let end = into.as_mut_ptr().add(into.len());
+            std::ptr::copy_nonoverlapping(self.start as *const u8, end, self.len);
+            into.set_len(into.len() + self.len);
+        }
+    }
+
     /// Copies out the bytes from `at` on; nothing, and `false`, when they are not all within.
     #[inline]
     pub fn get(&self, at: usize, into: &mut [u8]) -> bool {
@@ -277,6 +289,16 @@ mod tests {
         drop(pin);
         assert_eq!((memory[10], memory[35], memory[58], memory[36]), (1, 4, 5, 36));
         assert_eq!(memory[29..34], [29, 9, 9, 9, 33]);
+    }
+
+    #[test]
+    fn a_pin_is_appended_behind_what_a_vector_has() {
+        let mut memory: Vec<u8> = (0..100).collect();
+        // SAFETY: the vector outlives the door's use, and nothing else touches it meanwhile.
+        let door = unsafe { MemoryHandle::open(memory.as_mut_ptr(), 100) };
+        let mut bytes = vec![9];
+        door.pin(10, 90).unwrap().append_to(&mut bytes);
+        assert_eq!(bytes, memory[9..]);
     }
 
     #[test]

@@ -1,17 +1,18 @@
 //! The bytes of long messages between nodes: the receiver asks for them on a stream of its own, and
-//! tasks of the host move them from the sender's memory to the receiver's, whatever the ranks do
-//! meanwhile.
+//! tasks of the data plane move them from the sender's memory to the receiver's, whatever the ranks
+//! do meanwhile.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 
-use super::copy::{PIECE, host_memory};
+use super::copy::{PIECE, host_room};
 use super::inbox::{PostedReceive, UnexpectedMessage};
 use super::remote_ranks::RendezvousSend;
 use super::world::{RankWorld, received};
 use super::{MemorySpan, RequestStatus, SendTarget};
+use crate::instance::yield_now;
 use crate::mpi::constants as c;
 use crate::net::{BulkStream, ServiceId};
 use crate::wire::mpi::{MpiPull, RankRoute};
@@ -43,7 +44,7 @@ impl RankWorld {
         }
         let ask = MpiPull { world: self.id, route, number, most };
         let world = Arc::clone(self);
-        remote.control.spawn(async move {
+        remote.net.spawn(async move {
             match world.fetch(&ask, &posted.target).await {
                 Ok(host) => posted.request.complete(status, host),
                 Err(error) => posted.request.complete(RequestStatus { error, ..status }, None),
@@ -85,7 +86,7 @@ impl RankWorld {
     ) {
         let Some(remote) = &self.remote else { return };
         let most = ask.most;
-        remote.control.spawn(async move {
+        remote.net.spawn(async move {
             let class = match write(&sending, most, &mut stream).await {
                 Ok(()) => {
                     // Fails only with the stream.
@@ -112,6 +113,8 @@ async fn write(sending: &RendezvousSend, most: u64, stream: &mut BulkStream) -> 
             return Err(c::MPIX_ERR_PROC_FAILED);
         }
         done += len;
+        // The first packets leave before the rest is packed.
+        yield_now().await;
     }
     Ok(())
 }
@@ -124,6 +127,8 @@ struct BulkSink<'a> {
 }
 
 enum BulkPlace<'a> {
+    /// One run of bytes, which each packet is copied to.
+    Run(&'a MemorySpan),
     /// Elements; bytes are put together before they are unpacked.
     Guest(&'a MemorySpan, BytesMut, u64),
     Host(Vec<u8>),
@@ -132,12 +137,9 @@ enum BulkPlace<'a> {
 impl<'a> BulkSink<'a> {
     fn new(target: &'a SendTarget, most: u64) -> Result<Self, i32> {
         let place = match target {
+            SendTarget::Guest(span) if span.run().is_some() => BulkPlace::Run(span),
             SendTarget::Guest(span) => BulkPlace::Guest(span, BytesMut::new(), 0),
-            SendTarget::Host(_) => {
-                let mut bytes = host_memory(most).map_err(|_| c::MPI_ERR_NO_MEM)?;
-                bytes.clear();
-                BulkPlace::Host(bytes)
-            }
+            SendTarget::Host(_) => BulkPlace::Host(host_room(most).map_err(|_| c::MPI_ERR_NO_MEM)?),
         };
         Ok(Self { place, most, done: 0 })
     }
@@ -145,8 +147,12 @@ impl<'a> BulkSink<'a> {
     fn take(&mut self, chunk: Bytes) -> Result<(), i32> {
         let left = usize::try_from(self.most - self.done).unwrap_or(usize::MAX);
         let chunk = chunk.get(..left).unwrap_or(&chunk);
+        let skip = self.done;
         self.done += chunk.len() as u64;
         match &mut self.place {
+            BulkPlace::Run(span) => {
+                span.unpack(skip, chunk).map_err(|e| e.class().unwrap_or(c::MPI_ERR_BUFFER))?;
+            }
             BulkPlace::Host(bytes) => bytes.extend_from_slice(chunk),
             BulkPlace::Guest(span, buffer, at) => {
                 buffer.extend_from_slice(chunk);
@@ -163,7 +169,7 @@ impl<'a> BulkSink<'a> {
     fn end(self) -> Result<Option<Bytes>, i32> {
         match self.place {
             BulkPlace::Host(bytes) => Ok(Some(bytes.into())),
-            BulkPlace::Guest(..) => Ok(None),
+            BulkPlace::Run(_) | BulkPlace::Guest(..) => Ok(None),
         }
     }
 }

@@ -56,12 +56,18 @@ impl From<SendPayload> for MessageBody {
 
 impl MemorySpan {
     /// Where its data begins, if it is one run of bytes.
-    fn run(&self) -> Option<u64> {
+    pub(super) fn run(&self) -> Option<u64> {
         let (from, _) = self.datatype.run(self.count)?;
         self.at.checked_add_signed(from)
     }
 
     fn pack(&self, skip: u64, len: u64) -> Result<Vec<u8>> {
+        if let Some(at) = self.run().filter(|_| len > 0 && skip.saturating_add(len) <= self.bytes())
+        {
+            let mut bytes = host_room(len)?;
+            self.memory.append_to(at.saturating_add(skip), len, &mut bytes)?;
+            return Ok(bytes);
+        }
         let mut bytes = host_memory(len)?;
         self.datatype.pack(&self.memory, self.at, self.count, skip, &mut bytes)?;
         Ok(bytes)
@@ -85,11 +91,17 @@ impl SendTarget {
 
 /// So many bytes of the host, unless that is too much.
 pub fn host_memory(len: u64) -> Result<Vec<u8>> {
+    let mut bytes = host_room(len)?;
+    bytes.resize(usize::try_from(len).unwrap_or_default(), 0);
+    Ok(bytes)
+}
+
+/// An empty vector with room for as many.
+pub fn host_room(len: u64) -> Result<Vec<u8>> {
     let none = || crate::mpi::error::MpiError::new(c::MPI_ERR_NO_MEM, "the message is too long");
     let len = usize::try_from(len).ok().filter(|len| *len as u64 <= MOST_HOST).ok_or_else(none)?;
     let mut bytes = Vec::new();
     bytes.try_reserve_exact(len).map_err(|_| none())?;
-    bytes.resize(len, 0);
     Ok(bytes)
 }
 

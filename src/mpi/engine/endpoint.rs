@@ -100,6 +100,11 @@ impl RankEndpoint {
         *self.place.waits_in.lock() = call;
     }
 
+    /// Whether the world has ranks on other nodes.
+    pub fn is_spread(&self) -> bool {
+        self.world.spread
+    }
+
     /// Whether spinning is worth it: not where ranks share cores, or where it failed before.
     pub fn may_spin(&self) -> bool {
         self.world.may_spin()

@@ -1,6 +1,7 @@
 //! A world as one node sees it: its ranks here, and those on other nodes.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -32,6 +33,8 @@ pub struct RankWorld {
     pub(super) places: Vec<Arc<LocalRank>>,
     /// Whether its ranks here may spin before they sleep.
     lively: bool,
+    /// Whether it has ranks on other nodes.
+    pub(super) spread: bool,
     /// Whether spinning is worth it.
     spin: SpinHistory,
     /// The way to other nodes; a world without has all ranks here.
@@ -127,11 +130,12 @@ impl RankWorld {
         workers: usize,
     ) -> Self {
         let lively = nodes.iter().filter(|node| **node == me).count() <= workers;
+        let spread = nodes.iter().any(|node| *node != me);
         let places = nodes.iter().map(|_| Arc::default()).collect();
         let (trouble, fate) = (AtomicBool::new(false), Mutex::default());
         let meetings = Meetings::default();
         let spin = SpinHistory::default();
-        Self { id, me, nodes, places, lively, spin, remote, meetings, trouble, fate }
+        Self { id, me, nodes, places, lively, spread, spin, remote, meetings, trouble, fate }
     }
 
     /// Whether a rank here should spin before it sleeps: all can run at once, and it is worth it.
@@ -179,10 +183,9 @@ impl RankWorld {
         nodes
     }
 
-    /// What the ranks here sent, in the order of ranks; pairs without messages are left out.
-    pub(super) fn traffic(&self) -> Vec<RankTraffic> {
-        let rows =
-            (0..).zip(&self.places).filter_map(|(from, place)| Some((from, place.sent.get()?)));
+    /// What these ranks here sent, in their order; pairs without messages are left out.
+    pub(super) fn traffic(&self, senders: Range<u32>) -> Vec<RankTraffic> {
+        let rows = senders.filter_map(|from| Some((from, self.here(from)?.sent.get()?)));
         let pairs = rows.flat_map(|(from, row)| {
             (0..).zip(row.iter()).map(move |(to, sent)| RankTraffic {
                 from,

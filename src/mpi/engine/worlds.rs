@@ -4,6 +4,7 @@
 
 use std::any::Any;
 use std::collections::{HashMap, VecDeque};
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -126,21 +127,23 @@ impl Worlds {
             let all = table.live.keys().copied().chain(over);
             all.filter(|id| id.world == world).max_by_key(|id| id.epoch)
         };
-        latest.map_or_else(Vec::new, |id| self.traffic_of(id))
+        latest.map_or_else(Vec::new, |id| self.traffic_of(id, 0..MAX_RANKS))
     }
 
-    fn traffic_of(&self, id: WorldId) -> Vec<RankTraffic> {
+    fn traffic_of(&self, id: WorldId, senders: Range<u32>) -> Vec<RankTraffic> {
         let live = {
             let table = self.0.table.lock();
             match table.live.get(&id) {
                 Some(live) => live.world.clone(),
                 None => {
                     let over = table.over.iter().find(|over| over.id == id);
-                    return over.map_or_else(Vec::new, |over| over.traffic.clone());
+                    let pairs = over.map_or(&[][..], |over| &over.traffic);
+                    let first_of = |rank| pairs.partition_point(|pair| pair.from < rank);
+                    return pairs[first_of(senders.start)..first_of(senders.end)].to_vec();
                 }
             }
         };
-        live.traffic()
+        live.traffic(senders)
     }
 
     /// The ranks that run here.
@@ -240,13 +243,13 @@ impl RankSpace for Worlds {
     }
 
     fn sent(&self, world: CallId, epoch: u32, rank: u32) -> Vec<SentTraffic> {
-        let traffic = self.traffic_of(WorldId { world, epoch });
+        let traffic = self.traffic_of(WorldId { world, epoch }, rank..rank.saturating_add(1));
         let sent = |pair: RankTraffic| SentTraffic {
             to: pair.to,
             messages: pair.messages,
             bytes: pair.bytes,
         };
-        traffic.into_iter().filter(|pair| pair.from == rank).map(sent).collect()
+        traffic.into_iter().map(sent).collect()
     }
 
     fn waits_in(&self, world: CallId, epoch: u32, rank: u32) -> Option<&'static str> {
@@ -296,7 +299,11 @@ impl WorldHome for WorldsInner {
             table.over.pop_front();
         }
         let aborted = live.world.fate.lock().aborted.clone();
-        table.over.push_back(EndedWorld { id, traffic: live.world.traffic(), aborted });
+        table.over.push_back(EndedWorld {
+            id,
+            traffic: live.world.traffic(0..live.world.size()),
+            aborted,
+        });
     }
 }
 
