@@ -278,6 +278,7 @@ mod tests {
 
     fn args(config: &Path, id: u64) -> NodeArgs {
         NodeArgs {
+            otlp: None,
             config: Some(config.to_owned()),
             id: Some(NodeId(id)),
             bootstrap: false,
