@@ -19,6 +19,7 @@ pub const SILENCE: Duration = Duration::from_secs(3);
 
 /// What travels.
 #[derive(Debug, Clone)]
+#[expect(clippy::large_enum_variant, reason = "messages are matched in place")]
 pub enum CallPacketBody {
     Message(CallMessage, Bytes),
     Ask(u64, CallRequest, Bytes),
