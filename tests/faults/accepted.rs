@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use faasm::api::calls::CallView;
+use faasm::api::calls::{CALL_HEADER, CallView};
 use rustix::process::Signal;
 
 use crate::common::processes::{PATIENCE, Processes, wait_for};
@@ -64,7 +64,7 @@ fn a_job_runs_again_when_its_home_dies_and_large_outputs_outlive_a_node_that_sto
     let made = cluster.invoke(3, "big_output", "arg=3000000&node=3", b"");
     cluster.signal(3, Signal::TERM);
     wait_for("n3 to stop", PATIENCE, || cluster.ready(3).is_none().then_some(()));
-    let line = format!("GET /v1/calls/{}/output", made.header("faasm-call"));
+    let line = format!("GET /v1/calls/{}/output", made.header(CALL_HEADER));
     for node in [1, 2] {
         assert!(cluster.ask(node, &line, b"").body == made.body, "n{node}");
     }
