@@ -70,6 +70,7 @@ pub struct SetupArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
+  faasm sdk
   less \"$(faasm sdk)/include/faasm.h\"
   . \"$(faasm sdk)/activate\" && ./configure && make
   cmake -B build -DCMAKE_TOOLCHAIN_FILE=\"$(faasm sdk)/faasm.cmake\"")]
