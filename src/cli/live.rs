@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use super::client::{ANSWER, ClientRequest, ClusterClient};
 use super::exit::CliError;
 use super::folder::{FileStamp, Folder, stamp};
+use super::stopped::Stopped;
 use crate::api::files::JobFilesView;
 use crate::api::query::encode;
 
@@ -36,10 +37,16 @@ pub struct LiveFolder {
 
 impl LiveFolder {
     /// From now on.
-    pub fn follow(client: Arc<ClusterClient>, call: String, folder: Arc<Mutex<Folder>>) -> Self {
+    pub fn follow(
+        client: Arc<ClusterClient>,
+        call: String,
+        folder: Arc<Mutex<Folder>>,
+        signal: Stopped,
+    ) -> Self {
         let (stop, stopped) = mpsc::channel::<()>();
         let home = folder.lock().home().to_owned();
-        let mut live = LiveState { client, call, folder, since: 0, seen: scan(&home), home };
+        let mut live =
+            LiveState { client, call, folder, signal, since: 0, seen: scan(&home), home };
         let thread = std::thread::spawn(move || {
             let (mut failures, mut pause) = (0, STEP);
             while failures < FAILURES
@@ -66,6 +73,9 @@ struct LiveState {
     client: Arc<ClusterClient>,
     call: String,
     folder: Arc<Mutex<Folder>>,
+    /// After a signal nothing is exchanged. The job's files may have been gathered already, and their
+    /// older contents would replace what counts as sent.
+    signal: Stopped,
     home: PathBuf,
     /// What the last answer said.
     since: u64,
@@ -84,6 +94,9 @@ impl LiveState {
                 continue;
             }
             let content = self.client.ask(ClientRequest::get(&url))?.body;
+            if self.signal.code().is_some() {
+                return Ok(());
+            }
             let mode = u32::from_str_radix(&file.mode, 8).ok();
             if !self.folder.lock().receive(path, &content, mode) {
                 both.insert(path.to_owned());
@@ -99,6 +112,9 @@ impl LiveState {
     /// what the ranks have gets a name of its own when the job has ended.
     fn send(&mut self, both: &HashSet<PathBuf>) -> Result<(), CliError> {
         let now = scan(&self.home);
+        if self.signal.code().is_some() {
+            return Ok(());
+        }
         let changed = now.iter().filter(|(path, stamp)| self.seen.get(*path) != Some(*stamp));
         let changed: Vec<PathBuf> =
             changed.map(|(path, _)| path.clone()).filter(|path| !both.contains(path)).collect();

@@ -175,8 +175,9 @@ pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> Result<u8, CliError> {
     }
     late::follow(client.clone(), call.clone(), input.late);
     let folder = Arc::new(Mutex::new(folder));
-    let live =
-        args.in_place.then(|| LiveFolder::follow(client.clone(), call.clone(), folder.clone()));
+    let live = args
+        .in_place
+        .then(|| LiveFolder::follow(client.clone(), call.clone(), folder.clone(), stopped.clone()));
     let mut waiting = Some(follow::waiting(&client, &call));
     // What cannot be printed is no reason to lose files.
     let printed = follow::print(opened.body, |piece| {

@@ -13,6 +13,7 @@ use super::out;
 const BY_SIGNAL: i32 = 128;
 
 /// Which signal was heard; 0 for none.
+#[derive(Clone)]
 pub struct Stopped(Arc<AtomicI32>);
 
 impl Stopped {
