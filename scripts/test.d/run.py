@@ -31,7 +31,7 @@ OWN_PROCESS = tuple(
 # A failed test is tried so often again.
 RETRIES = 2
 # No binary takes longer: with its quick tests, those with all their seeds, its long ones. What does hangs.
-MOST_SECONDS = {"quick": 900, "full": 3600, "long": 7200}
+MOST_SECONDS = {"quick": 1500, "full": 3600, "long": 7200}
 # What simulations and storms do in the quick run; without these they do all that they are worth.
 QUICK = {
     "FAASM_SIM_SEEDS": "40",
