@@ -151,7 +151,8 @@ impl PeerState {
         let peer = Peer { node: self.node, incarnation: hello.incarnation, link: number };
         let protocol = hello.protocol_max.min(self.shared.hello.protocol_max);
         let queue = self.shared.options.queue_bytes;
-        let link = Arc::new(PeerLink::new((peer, protocol), conns, shown, queue));
+        let hub = Arc::clone(&self.shared.hub);
+        let link = Arc::new(PeerLink::new((peer, protocol), conns, shown, queue, hub.clone()));
         if let Err(why) = self.shared.set_up(&self.slot, &link) {
             link.close(&ProtocolFault { code: CloseCode::Refused, why: why.clone() });
             let _ = myself.send_message(PeerMsg::Event(PeerEvent::Ended { link: number, why }));
@@ -160,7 +161,6 @@ impl PeerState {
         let inbounds = self.shared.inbounds.lock().clone();
         let before = self.serving.take();
         let span = tracing::info_span!("link", peer = %self.node, link = number);
-        let data_thread = Arc::clone(&self.shared.data_thread);
         let served = Arc::clone(&link);
         let task = async move {
             // The messages of the previous connection are handled first, so that the order is kept.
@@ -168,7 +168,7 @@ impl PeerState {
                 let _ = before.await;
             }
             tracing::info!(incarnation = %peer.incarnation, "connected");
-            let why = serving::serve(served, inbounds, &data_thread).await;
+            let why = serving::serve(served, inbounds, &hub).await;
             let ended = PeerEvent::Ended { link: number, why };
             let _ = myself.send_message(PeerMsg::Event(ended));
         };

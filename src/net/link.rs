@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -18,6 +18,7 @@ use tokio::runtime::{self, Handle};
 use crate::net::certificate_metadata::ShownStamp;
 use crate::net::error::{CloseCode, ProtocolFault, describe};
 use crate::net::frame::{self, FrameKind, MAX_FAILURE};
+use crate::net::hub::{DataHub, SendTurn};
 use crate::net::metrics::LinkMetrics;
 use crate::net::outbox::{LentStream, OutboxError, OutgoingFrame, StreamOutbox};
 use crate::net::pending::{self, MAX_PENDING, PendingRequests};
@@ -30,6 +31,11 @@ use crate::wire::{WireEncode, encode_into};
 const FAILURE_RESERVE: usize = 1 << 20;
 /// An encoding buffer that grew beyond this for a rare large head is freed.
 const KEEP_SCRATCH: usize = 64 << 10;
+/// Longest frame that its sender sends by itself, in some microseconds.
+const SHORT_FRAME: usize = 16 << 10;
+/// Frames that follow each other within this time are a burst: they are left to the hub, which
+/// sends many in one packet.
+const BURST: Duration = Duration::from_micros(8);
 
 /// What belongs to one service of a connection.
 pub(super) struct ServiceLane {
@@ -58,6 +64,9 @@ pub(super) struct PeerLink {
     shown: Mutex<ShownStamp>,
     /// The component's runtime.
     runtime: runtime::Id,
+    hub: Arc<DataHub>,
+    /// When the last frame of the data plane was queued.
+    last_frame: Mutex<Instant>,
     /// Why this side closed it, if it did.
     fault: OnceLock<String>,
     /// Otherwise, why the first of the two ended.
@@ -74,6 +83,7 @@ impl PeerLink {
         conns: [Connection; 2],
         shown: ShownStamp,
         queue_bytes: usize,
+        hub: Arc<DataHub>,
     ) -> Self {
         let lane = |_| ServiceLane {
             outbox: StreamOutbox::new(queue_bytes),
@@ -89,6 +99,8 @@ impl PeerLink {
             lanes: ServiceId::ALL.map(lane),
             shown: Mutex::new(shown),
             runtime: Handle::current().id(),
+            hub,
+            last_frame: Mutex::new(Instant::now()),
             fault: OnceLock::new(),
             cause: OnceLock::new(),
             drained: AtomicUsize::new(0),
@@ -221,12 +233,34 @@ impl PeerLink {
         frame: OutgoingFrame<'_>,
         reserve: usize,
     ) -> Result<(), OutboxError> {
-        // The transport's lock can be held for some microseconds, which Raft's thread does not wait
-        // for; that of the data plane for as long as a burst of packets takes.
-        let here = service.plane() == Plane::Control
-            && Handle::try_current().is_ok_and(|handle| handle.id() == self.runtime);
+        if service.plane() == Plane::Control {
+            // The transport's lock can be held for some microseconds, which Raft's thread does not
+            // wait for.
+            let here = Handle::try_current().is_ok_and(|handle| handle.id() == self.runtime);
+            return self.append(service, frame, reserve, here);
+        }
+        let turn = self.send_turn(&frame);
+        let appended = self.append(service, frame, reserve, turn.is_some());
+        drop(turn);
+        *self.last_frame.lock() = Instant::now();
+        appended
+    }
+
+    fn send_turn(&self, frame: &OutgoingFrame<'_>) -> Option<SendTurn<'_>> {
+        let is_short = frame.head.len() + frame.body.len() <= SHORT_FRAME;
+        let is_alone = self.last_frame.lock().elapsed() >= BURST;
+        (is_short && is_alone).then(|| self.hub.send_turn())?
+    }
+
+    fn append(
+        &self,
+        service: ServiceId,
+        frame: OutgoingFrame<'_>,
+        reserve: usize,
+        writes: bool,
+    ) -> Result<(), OutboxError> {
         let outbox = &self.lane(service).outbox;
-        if let Some(lent) = outbox.push(frame, reserve, here)? {
+        if let Some(lent) = outbox.push(frame, reserve, writes)? {
             let (lent, written) = write_once(lent);
             outbox.give_back(lent, written);
             self.metrics.bytes_sent.increment(written as u64);

@@ -1,6 +1,6 @@
 //! Connections between nodes: QUIC with mutual TLS. Each pair of nodes has a control and a data
 //! connection (`plane.rs`) on one UDP port (`port/`). The first runs on the control runtime, the
-//! second on a thread of its own (`data_thread.rs`).
+//! second in the hub (`hub/`).
 //!
 //! Other components see [`Net`] and implement [`Inbound`]; they know nothing of connections.
 //!
@@ -13,7 +13,6 @@
 mod actor;
 mod admission;
 mod certificate_metadata;
-mod data_thread;
 mod error;
 mod frame;
 #[doc(hidden)]
@@ -22,6 +21,7 @@ mod handover;
 mod handshake;
 mod hello;
 mod hello_exchange;
+mod hub;
 mod identity;
 mod identity_error;
 mod link;
@@ -64,6 +64,7 @@ pub use admission::{Admission, NewKey, authority_hash};
 pub use certificate_metadata::{CertName, CertificateStamp, ShownStamp, key_hash};
 pub use error::{NetError, RequestError, SendError};
 pub use handover::AuthorityHandover;
+pub use hub::PacketReceiver;
 pub use identity::{CertificateAuthority, NodeIdentity, cluster_named};
 pub use identity_error::IdentityError;
 pub use peers::{Peer, PeerStatus, PeerTable};
@@ -262,10 +263,15 @@ impl Net {
         self.running.open();
     }
 
-    /// Runs a task on the thread of the data plane: for one that moves the bytes of a bulk
+    /// For threads that wait for a message of the data plane.
+    pub fn packet_receiver(&self) -> PacketReceiver {
+        self.shared.hub.receiver()
+    }
+
+    /// Runs a task in the hub of the data plane: for one that moves the bytes of a bulk
     /// stream. No packet is handled while it is polled.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.shared.data_thread.run(task);
+        self.shared.hub.run(task);
     }
 
     /// Changes the address of a peer: for a cluster whose ports the system picks. The peer is

@@ -2,8 +2,7 @@
 //! task takes all frames at once.
 //!
 //! While that task sleeps, the stream lies in the queue, and whoever appends may borrow it to
-//! write at once: on the component's own runtime this saves the wake of a task, and with it often
-//! that of a thread.
+//! write at once: this saves the wake of a task, and with it often that of a thread.
 
 use std::task::{Context, Poll, Waker};
 

@@ -10,8 +10,8 @@ use tokio::sync::oneshot;
 use tracing::Instrument;
 
 use crate::net::ServiceId;
-use crate::net::data_thread::DataThread;
 use crate::net::error::{CloseCode, ProtocolFault};
+use crate::net::hub::DataHub;
 use crate::net::link::PeerLink;
 use crate::net::plane::Plane;
 use crate::net::streams::{self, ServiceReceivers, TaskEnd};
@@ -23,11 +23,11 @@ type TaskResult = Result<TaskEnd, ProtocolFault>;
 pub(super) async fn serve(
     link: Arc<PeerLink>,
     inbounds: ServiceReceivers,
-    data_thread: &DataThread,
+    hub: &DataHub,
 ) -> String {
     let (serving, served) = oneshot::channel::<()>();
     let data = serve_plane(Arc::clone(&link), Plane::Data, inbounds.clone());
-    data_thread.run(data.map(move |()| drop(serving)).in_current_span());
+    hub.run(data.map(move |()| drop(serving)).in_current_span());
     serve_plane(Arc::clone(&link), Plane::Control, inbounds).await;
     let _ = served.await;
     link.bury();

@@ -14,9 +14,9 @@ use tokio::sync::watch;
 
 use crate::config::NetOptions;
 use crate::id::{ClusterId, NodeId};
-use crate::net::data_thread::DataThread;
 use crate::net::error::{CloseCode, removed_text, says_removed};
 use crate::net::hello::PeerStanding;
+use crate::net::hub::DataHub;
 use crate::net::link::PeerLink;
 use crate::net::log_throttle::LogThrottle;
 use crate::net::pairing::PendingPairs;
@@ -44,7 +44,7 @@ pub(super) struct NetShared {
     /// By [`Plane`].
     pub endpoints: [Endpoint; 2],
     /// Runs the data plane.
-    pub data_thread: Arc<DataThread>,
+    pub hub: Arc<DataHub>,
     /// Hellos that wait for their data connection.
     pub pairs: PendingPairs,
     /// How to dial and to accept.
@@ -80,13 +80,13 @@ impl NetShared {
     /// All peers down.
     pub(super) fn new(parts: NetParts) -> Self {
         let NetParts { hello, options, bound, runtime, peers } = parts;
-        let BoundEndpoints { addr, endpoints, data_thread, tls_identity } = bound;
+        let BoundEndpoints { addr, endpoints, hub, tls_identity } = bound;
         let shared = Self {
             hello,
             options,
             addr,
             endpoints,
-            data_thread,
+            hub,
             pairs: PendingPairs::default(),
             tls_identity,
             runtime,

@@ -13,8 +13,8 @@ use quinn::{
 use tokio::runtime::Handle;
 
 use crate::config::NetOptions;
-use crate::net::data_thread::DataThread;
 use crate::net::error::NetError;
+use crate::net::hub::DataHub;
 use crate::net::identity::NodeIdentity;
 use crate::net::plane::Plane;
 use crate::net::port::{self, SortingSocket};
@@ -53,7 +53,7 @@ pub(super) struct BoundEndpoints {
     /// By [`Plane`].
     pub endpoints: [Endpoint; 2],
     /// Runs that of the data plane.
-    pub data_thread: Arc<DataThread>,
+    pub hub: Arc<DataHub>,
     /// How they dial and accept.
     pub tls_identity: TlsIdentity,
 }
@@ -71,16 +71,16 @@ pub(super) fn bind(
     let [control, data] = port::bind(listen).map_err(failed)?;
     let addr = control.local_addr().map_err(failed)?;
     let control = TokioRuntime.wrap_udp_socket(control).map_err(failed)?;
-    let data_thread = DataThread::start(runtime).map_err(failed)?;
-    let data = data_thread.wrap_udp_socket(data).map_err(failed)?;
+    let hub = DataHub::start(runtime).map_err(failed)?;
+    let data = hub.wrap_udp_socket(data).map_err(failed)?;
     let [control, data] = SortingSocket::pair(&[control, data]);
     let endpoint = |plane, socket: Arc<SortingSocket>, runtime: Arc<dyn Runtime>| {
         let config = endpoint_config(identity, plane)?;
         Endpoint::new_with_abstract_socket(config, None, socket, runtime).map_err(failed)
     };
     let control = endpoint(Plane::Control, control, Arc::new(TokioRuntime))?;
-    let data = endpoint(Plane::Data, data, data_thread.clone())?;
-    Ok(BoundEndpoints { addr, endpoints: [control, data], data_thread, tls_identity })
+    let data = endpoint(Plane::Data, data, hub.clone())?;
+    Ok(BoundEndpoints { addr, endpoints: [control, data], hub, tls_identity })
 }
 
 fn endpoint_config(identity: &NodeIdentity, plane: Plane) -> Result<EndpointConfig, NetError> {

@@ -1,0 +1,137 @@
+//! The timers of QUIC. A connection moves its timer with nearly every packet, and nearly always to
+//! later: so a timer keeps its earliest alarm, and sets the next one when that has gone off.
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use quinn::AsyncTimer;
+
+use super::poller::HubPoller;
+
+/// When an alarm goes off, and a number that tells it from others at that time.
+type AlarmKey = (Instant, u64);
+
+/// All alarms of a hub.
+#[derive(Debug)]
+pub(super) struct HubTimers {
+    poller: Arc<HubPoller>,
+    alarms: Mutex<HubAlarms>,
+}
+
+#[derive(Debug, Default)]
+struct HubAlarms {
+    set: BTreeMap<AlarmKey, Waker>,
+    count: u64,
+    /// Whether the thread sleeps, which it does until the first alarm.
+    sleeps: bool,
+}
+
+/// One timer; always polled by the same task.
+#[derive(Debug)]
+pub(super) struct HubTimer {
+    timers: Arc<HubTimers>,
+    at: Instant,
+    alarm: Option<AlarmKey>,
+}
+
+impl HubTimers {
+    /// None is set.
+    pub fn new(poller: Arc<HubPoller>) -> Arc<Self> {
+        Arc::new(Self { poller, alarms: Mutex::default() })
+    }
+
+    /// A timer that is over at this time.
+    pub fn timer(self: &Arc<Self>, at: Instant) -> HubTimer {
+        HubTimer { timers: self.clone(), at, alarm: None }
+    }
+
+    /// The thread is about to sleep; returns for how long it may.
+    pub fn sleep(&self) -> Option<Duration> {
+        let mut alarms = self.alarms.lock();
+        alarms.sleeps = true;
+        let ((at, _), _) = alarms.set.first_key_value()?;
+        Some(at.saturating_duration_since(Instant::now()))
+    }
+
+    /// The thread is awake: wakes the tasks whose alarms are due.
+    pub fn fire(&self, now: Instant) {
+        loop {
+            let mut alarms = self.alarms.lock();
+            alarms.sleeps = false;
+            let due = alarms.set.first_entry().filter(|first| first.key().0 <= now);
+            let Some(waker) = due.map(|first| first.remove()) else { return };
+            drop(alarms);
+            waker.wake();
+        }
+    }
+
+    fn set(&self, instead: Option<AlarmKey>, at: Instant, waker: &Waker) -> AlarmKey {
+        let mut alarms = self.alarms.lock();
+        let is_first = alarms.set.first_key_value().is_none_or(|((first, _), _)| at < *first);
+        let rings = is_first && std::mem::take(&mut alarms.sleeps);
+        let _before = instead.and_then(|key| alarms.set.remove(&key));
+        alarms.count += 1;
+        let key = (at, alarms.count);
+        alarms.set.insert(key, waker.clone());
+        drop(alarms);
+        if rings {
+            self.poller.ring();
+        }
+        key
+    }
+}
+
+impl AsyncTimer for HubTimer {
+    fn reset(mut self: Pin<&mut Self>, at: Instant) {
+        self.at = at;
+    }
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        let now = Instant::now();
+        if now >= self.at {
+            return Poll::Ready(());
+        }
+        if !self.alarm.is_some_and(|(alarm, _)| now < alarm && alarm <= self.at) {
+            self.alarm = Some(self.timers.set(self.alarm, self.at, cx.waker()));
+        }
+        Poll::Pending
+    }
+}
+
+impl Drop for HubTimer {
+    fn drop(&mut self) {
+        let _waker = self.alarm.and_then(|key| self.timers.alarms.lock().set.remove(&key));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    #[test]
+    fn a_timer_keeps_its_earliest_alarm_and_an_earlier_one_wakes_the_thread() {
+        let timers = HubTimers::new(Arc::new(HubPoller::new().unwrap()));
+        let now = Instant::now();
+        let mut timer = timers.timer(now);
+        let mut is_over = |at: Instant| {
+            Pin::new(&mut timer).reset(at);
+            AsyncTimer::poll(Pin::new(&mut timer), &mut Context::from_waker(Waker::noop()))
+                .is_ready()
+        };
+        assert!(is_over(now) && timers.sleep().is_none());
+        for (hours, sleeps) in [(2, 2), (3, 2), (1, 1)] {
+            assert!(!is_over(now + HOUR * hours));
+            assert_eq!(timers.sleep().unwrap().as_secs().div_ceil(3600), sleeps);
+        }
+        timers.poller.wait(Some(Duration::from_secs(60)));
+        assert!(now.elapsed() < Duration::from_secs(60), "the thread slept on");
+        drop(timer);
+        assert_eq!(timers.sleep(), None);
+    }
+}
