@@ -5,38 +5,42 @@
 //! | `InstanceSupervisor` | the guests go on; failed actors are not replaced | stopped with the runtime |
 //! | `InstanceActor`, one per live instance and some idle | its call ends with `FAASM_EFAILED`; the `InstanceSupervisor` adds a fresh idle one | dropped with the runtime; its call ends with `FAASM_EFAILED` |
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use crossbeam_queue::ArrayQueue;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, MessagingErr, SupervisionEvent};
 use tokio::runtime::Handle;
-use tracing::Instrument;
 
-use super::delivery::JobTask;
-use super::runner::InstanceRunner;
+use super::carrier::{CarriedGuests, GuestCarriers};
 
 /// Idle actors kept; each takes some 3 KiB, and a new one 7 µs.
 const IDLE: usize = 1_024;
 
 /// The actors that run instances: idle ones wait here for the next call.
 pub struct InstanceActors {
-    idle: ArrayQueue<ActorRef<Box<JobTask>>>,
-    runner: Arc<InstanceRunner>,
+    idle: ArrayQueue<ActorRef<CarriedGuests>>,
+    /// How they run their guests.
+    pub carriers: Arc<GuestCarriers>,
     guest: Handle,
     supervisor: std::sync::OnceLock<ActorCell>,
 }
 
 impl InstanceActors {
     /// Starts the supervisor on the guest runtime, with no actors yet.
-    pub fn start(
-        runner: Arc<InstanceRunner>,
-        guest: Handle,
-    ) -> Result<Arc<Self>, ractor::SpawnErr> {
-        let crew = Arc::new(Self {
-            idle: ArrayQueue::new(IDLE),
-            runner,
-            guest,
-            supervisor: std::sync::OnceLock::new(),
+    pub fn start(guest: Handle) -> Result<Arc<Self>, ractor::SpawnErr> {
+        let crew = Arc::new_cyclic(|crew: &Weak<Self>| {
+            let crew = crew.clone();
+            let assign = move |guests| {
+                if let Some(crew) = crew.upgrade() {
+                    crew.assign(guests);
+                }
+            };
+            Self {
+                idle: ArrayQueue::new(IDLE),
+                carriers: GuestCarriers::new(guest.clone(), Box::new(assign)),
+                guest,
+                supervisor: std::sync::OnceLock::new(),
+            }
         });
         let _guest = crew.guest.enter();
         let (supervisor, _) = ractor::ActorRuntime::spawn_instant(
@@ -49,9 +53,8 @@ impl InstanceActors {
         Ok(crew.clone())
     }
 
-    /// Hands a task to an idle actor, or to a new one. Never waits.
-    pub fn take(self: &Arc<Self>, task: JobTask) {
-        let mut task = Box::new(task);
+    /// Hands guests to an idle actor, or to a new one.
+    fn assign(self: &Arc<Self>, mut task: CarriedGuests) {
         while let Some(actor) = self.idle.pop() {
             match actor.cast(task) {
                 Ok(()) => return,
@@ -73,7 +76,7 @@ impl InstanceActors {
         self.idle.len()
     }
 
-    fn hire(self: &Arc<Self>) -> Option<ActorRef<Box<JobTask>>> {
+    fn hire(self: &Arc<Self>) -> Option<ActorRef<CarriedGuests>> {
         let supervisor = self.supervisor.get()?.clone();
         let _guest = self.guest.enter();
         let handler = InstanceActor { crew: self.clone() };
@@ -88,13 +91,14 @@ impl InstanceActors {
     }
 }
 
-/// Runs one call after the other, each in an instance of its own.
+/// Runs one call after the other, each in an instance of its own; and while its call waits, those
+/// that this has chained, until they wait or compute for long.
 struct InstanceActor {
     crew: Arc<InstanceActors>,
 }
 
 impl Actor for InstanceActor {
-    type Msg = Box<JobTask>;
+    type Msg = CarriedGuests;
     type State = ();
     type Arguments = ();
 
@@ -108,8 +112,7 @@ impl Actor for InstanceActor {
         task: Self::Msg,
         (): &mut (),
     ) -> Result<(), ActorProcessingErr> {
-        let span = task.job.span.clone();
-        self.crew.runner.run(*task).instrument(span).await;
+        self.crew.carriers.carry(task).await;
         if self.crew.idle.push(myself.clone()).is_err() {
             myself.stop(None);
         }

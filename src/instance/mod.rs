@@ -13,6 +13,7 @@
 //! | `warmth` | which programs run in the warm pool, whose free slots keep pages |
 //! | `loader`, `cache`, `artifact` | where a compiled module comes from |
 //! | `turns`, `count` | when a guest that computes gives way to others |
+//! | `carrier`, `spin` | what a worker does next when its guest waits or ends |
 //! | `ending`, `left` | what the call's result is, and what it leaves |
 //! | `files` | the files that an instance sees |
 //! | `guest_clock` | what time functions read |
@@ -25,6 +26,7 @@ mod actor;
 mod artifact;
 mod bridges;
 mod cache;
+mod carrier;
 mod count;
 mod delivery;
 mod deserialize;
@@ -46,6 +48,7 @@ pub mod quota;
 pub mod ranks;
 mod runner;
 mod setup;
+mod spin;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -57,12 +60,16 @@ mod wasm_instance;
 
 use std::sync::Arc;
 
+use tracing::Instrument;
+
+pub use carrier::{ReceiveUntil, offer_woken, others_wait};
 pub use ending::GuestStop;
 pub use job::{
     CallControl, CallDescription, CallHost, ChainTarget, EndReason, FunctionJob, JobOutcome,
 };
 pub use ranks::{RankNews, RankSpace};
 pub use setup::{FunctionSetup, FunctionStartError, machine_memory};
+pub use spin::SpinHistory;
 pub use state::{InstanceState, VARIABLE};
 pub(crate) use turns::yield_now;
 pub use values::{StateHost, StateSpace};
@@ -104,7 +111,14 @@ impl Functions {
             (job.done)(failure(CallError::new(Errno::Full, detail)));
             return;
         }
-        self.inner.crew.take(JobTask::new(job, runner.count.clone()));
+        let span = job.span.clone();
+        let task = Box::new(JobTask::new(job, runner.count.clone()));
+        runner.carriers.start(Box::pin(runner.clone().run(task).instrument(span)));
+    }
+
+    /// Says how a worker without work reads the network. The first way stays.
+    pub fn receive_by(&self, receive: ReceiveUntil) {
+        self.inner.crew.carriers.receive_by(receive);
     }
 
     /// Checks that bytes are a module this runtime accepts, compiles it, and keeps the artifact.

@@ -8,6 +8,7 @@ use std::time::Instant;
 use tokio::runtime::Handle;
 
 use super::ModuleError;
+use super::carrier::GuestCarriers;
 use super::count::InstanceCount;
 use super::delivery::JobTask;
 use super::files::{self, FileSource, FileSpace, InstanceFiles, PathManner, RankFolder};
@@ -39,6 +40,8 @@ pub struct InstanceRunner {
     pub control: Handle,
     /// The runtime that guests run on.
     pub workers: Handle,
+    /// Starts guests there.
+    pub carriers: Arc<GuestCarriers>,
     /// Turns of long-running calls.
     pub gate: Arc<LongCallTurns>,
     /// Memory of all guests.
@@ -56,13 +59,13 @@ pub struct InstanceRunner {
 impl InstanceRunner {
     /// Runs a task to its outcome. When the future is dropped, or panics, the outcome is
     /// `FAASM_EFAILED`.
-    pub async fn run(&self, task: JobTask) {
-        let JobTask { mut job, delivery } = task;
+    pub async fn run(self: Arc<Self>, mut task: Box<JobTask>) {
+        let job = &mut task.job;
         let control = job.control.clone();
         let mut cell = None;
         // Boxed, since every future around it would have room for it, some twice; and a waiting
         // call should be small.
-        let guest = Box::pin(self.drive(&mut job, &mut cell));
+        let guest = Box::pin(self.drive(job, &mut cell));
         let mut result = self.watch(&control, guest).await;
         // The slot is free before anyone hears of the end.
         let mut left = match cell {
@@ -81,6 +84,7 @@ impl InstanceRunner {
         self.meters.ended(&result);
         let times = CallTimes { accepted_us: 0, started_us, ended_us };
         // What its children left is given back before anyone hears of the end, too.
+        let JobTask { job, delivery } = *task;
         drop(job);
         delivery.deliver(JobOutcome { result, output, log, times });
     }

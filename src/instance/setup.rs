@@ -156,7 +156,9 @@ impl Functions {
         let ticker =
             EpochTicker::start(engines, count.clone()).map_err(FunctionStartError::Thread)?;
         let guests = guest_runtime(workers).map_err(FunctionStartError::Thread)?;
+        let crew = InstanceActors::start(guests.handle().clone())?;
         let runner = Arc::new(InstanceRunner {
+            carriers: crew.carriers.clone(),
             modules,
             control,
             workers: guests.handle().clone(),
@@ -167,7 +169,6 @@ impl Functions {
             meters,
             network,
         });
-        let crew = InstanceActors::start(runner.clone(), guests.handle().clone())?;
         let running =
             RunningFunctions { runner, crew, workers, _ticker: ticker, guests: Some(guests) };
         Ok(Self { inner: Arc::new(running) })

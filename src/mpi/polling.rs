@@ -1,16 +1,26 @@
 //! Ranks that wait by `MPI_Test` or `MPI_Iprobe` in a loop. They cannot sleep, for the program may
-//! have work between its tests. So each test in vain lets other ranks and threads run.
+//! have work between its tests. So a test in vain lets guests run that wait for a worker, and one
+//! that follows another at once reads the network.
 
 use std::time::{Duration, Instant};
 
 use super::engine::RankEndpoint;
+use crate::instance::others_wait;
 
+/// A program that comes back within this time has nothing else to do.
+const AT_ONCE: Duration = Duration::from_micros(2);
+/// How long such a test reads the network.
+const LISTEN: Duration = Duration::from_micros(4);
+/// How often other threads are offered the core.
+const OFFER_EVERY: Duration = Duration::from_micros(20);
 /// Who keeps the core for this long when it is offered computes, and is not passing on a message.
 const COMPUTES: Duration = Duration::from_millis(1);
 
 /// What a rank remembers of its tests.
 #[derive(Debug, Default)]
 pub struct RankPolling {
+    /// When the last one ended.
+    tested: Option<Instant>,
     /// Until when it does not offer its core.
     keeps_core: Option<Instant>,
 }
@@ -19,21 +29,34 @@ impl RankPolling {
     /// A test has found nothing.
     pub async fn in_vain(&mut self, endpoint: &RankEndpoint) {
         if endpoint.is_spread() {
-            self.offer_core();
+            let now = Instant::now();
+            self.offer_core(now);
+            if self.tested.is_some_and(|tested| now - tested < AT_ONCE) {
+                let listens = if others_wait() { Duration::ZERO } else { LISTEN };
+                endpoint.listen(now + listens);
+            }
         }
-        tokio::task::yield_now().await;
+        if others_wait() {
+            tokio::task::yield_now().await;
+        }
+        self.tested = endpoint.is_spread().then(Instant::now);
     }
 
     /// The thread that brings the message may be waiting for this core. One that computes takes a
     /// whole time slice for each offer, so the rank then keeps the core for a quarter of that time:
     /// were it as long, two ranks that poll would take each other for such threads for ever.
-    fn offer_core(&mut self) {
-        let before = Instant::now();
+    fn offer_core(&mut self, before: Instant) {
         if self.keeps_core.is_some_and(|until| before < until) {
             return;
         }
         std::thread::yield_now();
         let away = before.elapsed();
-        self.keeps_core = (away >= COMPUTES).then(|| before + away + away / 4);
+        let keeps = match away >= AT_ONCE {
+            true if away >= COMPUTES => away / 4,
+            // Others want the core.
+            true => Duration::ZERO,
+            false => OFFER_EVERY,
+        };
+        self.keeps_core = Some(before + away + keeps);
     }
 }

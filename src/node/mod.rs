@@ -303,6 +303,8 @@ async fn components(
         control: tokio::runtime::Handle::current(),
         imports: crate::mpi::dispatch::link,
     })?;
+    let packets = net.packet_receiver();
+    functions.receive_by(Box::new(move |until, done| packets.receive_until(until, done)));
     let (loaded, session) = (functions.clone(), consensus.clone());
     let scheduler = Scheduler::start(SchedulerSetup {
         me,

@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use super::copy::{PIECE, host_room};
 use super::inbox::{PostedReceive, UnexpectedMessage};
 use super::remote_ranks::RendezvousSend;
-use super::world::{RankWorld, received};
+use super::world::RankWorld;
 use super::{MemorySpan, RequestStatus, SendTarget};
 use crate::instance::yield_now;
 use crate::mpi::constants as c;
@@ -35,7 +35,7 @@ impl RankWorld {
         let bytes = message.bytes();
         let most = bytes.min(posted.target.room());
         let error = if most < bytes { c::MPI_ERR_TRUNCATE } else { c::MPI_SUCCESS };
-        let status = received(message, most, error);
+        let status = RequestStatus::received(&message.envelope, most, error);
         let route = RankRoute { from: to, to: message.from };
         if most == 0 {
             let host = matches!(posted.target, SendTarget::Host(_)).then(Bytes::new);

@@ -3,7 +3,8 @@
 use bytes::Bytes;
 
 use super::inbox::MessageBody;
-use super::{MemorySpan, SendPayload, SendTarget};
+use super::message_ring::ShortMessage;
+use super::{MemorySpan, RequestStatus, SendPayload, SendTarget};
 use crate::mpi::constants as c;
 use crate::mpi::error::Result;
 
@@ -30,6 +31,19 @@ impl SendPayload {
         match self {
             Self::Guest(span) => span.bytes(),
             Self::Host(bytes) => bytes.len() as u64,
+        }
+    }
+
+    /// Copies all of it out; returns whether it could be read.
+    pub(super) fn read(&self, into: &mut [u8]) -> bool {
+        match self {
+            Self::Guest(span) => {
+                span.datatype.pack(&span.memory, span.at, span.count, 0, into).is_ok()
+            }
+            Self::Host(bytes) => {
+                into.copy_from_slice(bytes);
+                true
+            }
         }
     }
 
@@ -71,6 +85,18 @@ impl MemorySpan {
         let mut bytes = host_memory(len)?;
         self.datatype.pack(&self.memory, self.at, self.count, skip, &mut bytes)?;
         Ok(bytes)
+    }
+
+    /// Copies a message in, as much as fits; returns the status of its receive.
+    pub(super) fn take_short(&self, message: &ShortMessage) -> RequestStatus {
+        let all = message.bytes();
+        let fits = all.get(..usize::try_from(self.bytes()).unwrap_or(usize::MAX)).unwrap_or(all);
+        let (bytes, error) = match self.unpack(0, fits) {
+            Ok(()) if fits.len() < all.len() => (fits.len(), c::MPI_ERR_TRUNCATE),
+            Ok(()) => (fits.len(), c::MPI_SUCCESS),
+            Err(error) => (0, class(&error)),
+        };
+        RequestStatus::received(&message.envelope, bytes as u64, error)
     }
 
     /// Copies bytes in, to the data from `skip` on.

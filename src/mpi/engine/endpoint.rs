@@ -3,10 +3,12 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use super::inbox::{MessageBody, PostedReceive, UnexpectedMessage};
+use super::message_ring::{MOST, ShortMessage};
 use super::request::WaitingPlace;
+use super::spinning::RankSpinner;
 use super::world::{LocalRank, RankWorld};
 use super::{
     Envelope, MatchPattern, ProbeResult, ProbedMessage, RankRequest, RequestStatus, SendCompletion,
@@ -21,15 +23,6 @@ use crate::wire::mpi::{MpiTold, RankRoute};
 /// Longest message between ranks of a node that is kept by the host for a receive to come, in
 /// bytes; a longer one stays with its sender.
 const EAGER: u64 = 64 << 10;
-/// How long a rank spins for what it waits for before it sleeps, while all ranks here can run at
-/// once.
-const SPIN: Duration = Duration::from_micros(20);
-/// How long it then spins on while it offers the core to other threads between polls. Where cores
-/// are virtual, this costs less than to sleep and wake up.
-const SPIN_YIELDING: Duration = Duration::from_micros(200);
-/// Polls between two checks of the clock.
-const POLLS_PER_CHECK: u32 = 8;
-const PAUSES: u32 = 4;
 /// Shorter ones are copied at once, which takes less than to lock twice.
 const TINY: u64 = 1 << 10;
 
@@ -89,6 +82,7 @@ impl RankEndpoint {
         if self.left.swap(true, Ordering::AcqRel) {
             return;
         }
+        self.world.empty_rings();
         self.world.tell_all(&MpiTold::Ended(self.rank, finalized));
         let why = format!("rank {} of the MPI job ended without MPI_Finalize", self.rank);
         self.world.ended(self.rank, finalized, &why);
@@ -112,46 +106,57 @@ impl RankEndpoint {
 
     /// Spins until `look` is ready, as long as a running rank may need to send. `None` if it was
     /// not.
-    pub fn spin<T>(&self, look: impl FnMut() -> Poll<T>) -> Option<T> {
+    pub fn spin<T>(&self, mut look: impl FnMut() -> Poll<T>) -> Option<T> {
+        let mut found = Poll::Pending;
         self.place.inbox.set_spinning(true);
-        self.spin_for(look)
+        self.spin_for(None, || {
+            found = look();
+            found.is_ready()
+        });
+        match found {
+            Poll::Ready(found) => Some(found),
+            Poll::Pending => None,
+        }
     }
 
     /// Begins to receive, and looks out for the message from the first moment on.
     pub fn expect(&self, pattern: MatchPattern, target: SendTarget) -> Arc<RankRequest> {
-        self.place.inbox.will_spin();
+        let mailbox = &self.place.inbox;
+        let untroubled = || !self.world.trouble.load(Ordering::Acquire);
+        // A short message needs no posted receive. A longer one would be copied twice without.
+        if let SendTarget::Guest(span) = &target
+            && span.bytes() <= MOST as u64
+        {
+            let stirs = || !(mailbox.is_empty() && untroubled());
+            if !stirs() && !self.spinner(pattern.world_source).until(stirs) {
+                return self.receive(pattern, target);
+            }
+            if let Some(message) = untroubled().then(|| mailbox.take_direct(&pattern)).flatten() {
+                return RankRequest::completed(span.take_short(&message));
+            }
+        }
+        mailbox.will_spin();
         let request = self.receive(pattern, target);
-        let there = || if request.is_done() { Poll::Ready(()) } else { Poll::Pending };
-        let _there = self.spin_for(there);
+        self.spin_for(pattern.world_source, || request.is_done());
         request
     }
 
-    fn spin_for<T>(&self, mut look: impl FnMut() -> Poll<T>) -> Option<T> {
-        let begun = Instant::now();
-        let found = loop {
-            let found = (0..POLLS_PER_CHECK).find_map(|_| {
-                self.place.inbox.look();
-                if let Poll::Ready(done) = look() {
-                    return Some(done);
-                }
-                (0..PAUSES).for_each(|_| std::hint::spin_loop());
-                None
-            });
-            let waited = begun.elapsed();
-            if found.is_some() || waited >= SPIN_YIELDING {
-                break found;
-            }
-            if waited >= SPIN {
-                if self.world.shares_core(&self.place) {
-                    break None;
-                }
-                std::thread::yield_now();
-            }
-        };
-        self.place.core.store(0, Ordering::Relaxed);
+    /// Reads the network for a moment, or until something comes for this rank.
+    pub fn listen(&self, until: Instant) {
+        let seen = self.place.inbox.visits();
+        self.spinner(None).look_until(until, &mut || self.place.inbox.visits() != seen);
+    }
+
+    fn spin_for(&self, source: Option<u32>, mut done: impl FnMut() -> bool) {
+        self.spinner(source).until(|| {
+            self.place.inbox.look();
+            done()
+        });
         self.place.inbox.set_spinning(false);
-        self.world.has_spun(found.is_none());
-        found
+    }
+
+    fn spinner(&self, source: Option<u32>) -> RankSpinner<'_> {
+        RankSpinner::new(&self.world, &self.place, source)
     }
 
     /// Where ranks of this node meet, unless all ranks are to exchange messages.
@@ -174,25 +179,26 @@ impl RankEndpoint {
         payload: SendPayload,
         mode: SendCompletion,
     ) -> Arc<RankRequest> {
-        let request = RankRequest::pending();
         if to >= self.size() {
-            request.fail(c::MPI_ERR_RANK);
-            return request;
+            return RankRequest::completed(RequestStatus::failed(c::MPI_ERR_RANK));
         }
         let bytes = payload.bytes();
         self.place.count(to, self.world.nodes.len(), bytes);
         let Some(place) = self.world.here(to) else {
-            let route = RankRoute { from: self.rank, to };
+            let (route, request) = (RankRoute { from: self.rank, to }, RankRequest::pending());
             self.world.send_remote(route, envelope, payload, mode, &request);
             return request;
         };
+        // What cannot be read is an error that is told below.
         if mode != SendCompletion::Synchronous
             && !self.world.trouble.load(Ordering::Acquire)
-            && place.inbox.put(self.rank, &envelope, &payload)
+            && let Some(short) =
+                ShortMessage::new(self.rank, envelope, bytes, |to| payload.read(to))
+            && place.inbox.put(&short)
         {
-            request.complete(RequestStatus::EMPTY, None);
-            return request;
+            return RankRequest::completed(RequestStatus::EMPTY);
         }
+        let request = RankRequest::pending();
         let mut inbox = place.inbox.lock();
         if let Some(class) = self.world.no_send(to, envelope.context) {
             request.fail(class);
@@ -350,11 +356,13 @@ impl RankEndpoint {
         }
         let _probing = ProbeCount::begin(&self.place);
         loop {
-            let arrived = self.place.arrived.notified();
+            let arrived = self.place.inbox.arrived.notified();
+            // Asked first: the sender may send and end in between.
+            let in_vain = self.world.is_in_vain(pattern);
             if let Some(found) = self.look(pattern)? {
                 return Ok(found);
             }
-            if self.world.is_in_vain(pattern) {
+            if in_vain {
                 return Err(c::MPIX_ERR_PROC_FAILED);
             }
             arrived.await;
@@ -403,6 +411,7 @@ impl RankEndpoint {
     /// Leaves a collective, by its context and tag: ranks that wait for this one in it get this
     /// class of error.
     pub fn leave_collective(&self, context: u64, tag: i32, class: i32) {
+        self.world.empty_rings();
         self.world.leave_collective(self.rank, context, tag, class);
     }
 

@@ -188,7 +188,7 @@ impl RankWorld {
             });
             drop((fate, inbox));
             fail_all(posted, sent, class);
-            place.stir();
+            place.inbox.stir();
         }
         if let Some(remote) = &self.remote {
             let fate = self.fate.lock();
@@ -304,7 +304,7 @@ impl RankWorld {
             let sent = inbox.drain_unexpected(|message| over(message.envelope.context));
             drop(inbox);
             fail_all(posted, sent, class);
-            place.stir();
+            place.inbox.stir();
         }
         if let Some(remote) = &self.remote {
             remote.fail_sends(|sending| over(sending.context), class);

@@ -152,6 +152,11 @@ impl RankInbox {
         self.posted.len() == 0
     }
 
+    /// Whether no message waits, either.
+    pub fn is_empty(&self) -> bool {
+        self.posted_none() && self.unexpected.len() == 0
+    }
+
     /// Whether another message may wait.
     pub fn has_room(&self) -> bool {
         self.unexpected.len() < MOST_QUEUED
@@ -168,6 +173,11 @@ impl RankInbox {
         if message.credit == 0 && !self.has_room() {
             return Err(message);
         }
+        Ok(self.keep_anyway(message))
+    }
+
+    /// The same for a message that was admitted before.
+    pub fn keep_anyway(&mut self, message: UnexpectedMessage) -> u32 {
         let Envelope { context, source, tag } = message.envelope;
         self.kept += message.kept();
         self.order += 1;
@@ -176,7 +186,7 @@ impl RankInbox {
         if let Some(name) = awaited {
             self.awaited.insert(name, slot);
         }
-        Ok(slot)
+        slot
     }
 
     /// Withdraws a posted receive.

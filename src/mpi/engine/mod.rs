@@ -8,9 +8,9 @@
 //! |---|---|
 //! | `inbox`, `match_queue` | which receive takes which message; pure |
 //! | `request` | a send, receive or collective that is not complete yet |
-//! | `mailbox`, `message_slot` | short messages to a rank, without a lock |
+//! | `mailbox`, `message_ring` | short messages to a rank, without a lock |
 //! | `copy` | bytes, memory to memory |
-//! | `spin` | whether ranks spin before they sleep |
+//! | `spinning` | how a rank waits before it sleeps |
 //! | `world`, `endpoint` | a world on this node, and a rank's way to the others |
 //! | `remote_ranks`, `incoming`, `bulk` | ranks on other nodes: envelopes and credit; bytes of long messages |
 //! | `failure` | ranks and nodes that are lost, revoked communicators, aborted jobs |
@@ -26,10 +26,10 @@ mod inbox;
 mod incoming;
 mod mailbox;
 mod match_queue;
-mod message_slot;
+mod message_ring;
 mod remote_ranks;
 mod request;
-mod spin;
+mod spinning;
 #[cfg(test)]
 mod tests;
 mod world;

@@ -20,7 +20,7 @@ use super::world::RankWorld;
 use super::{Envelope, RankRequest, RequestStatus, SendCompletion, SendPayload};
 use crate::id::NodeId;
 use crate::mpi::constants as c;
-use crate::net::{Net, PeerTable, SendError, ServiceId};
+use crate::net::{Net, PacketReceiver, PeerTable, SendError, ServiceId};
 use crate::wire::mpi::{MAX_EAGER, MessageMark, MpiMessage, MpiTold, RankRoute, WorldId};
 
 /// What a rank may hold of all others' short messages; shared out evenly, within limits.
@@ -46,6 +46,7 @@ pub trait WorldHome: Send + Sync {
 /// The ranks of one world on other nodes.
 pub struct RemoteRanks {
     pub(super) net: Net,
+    pub(super) packets: PacketReceiver,
     pub(super) control: Handle,
     pub(super) home: Weak<dyn WorldHome>,
     pub(super) books: Mutex<RemoteBooks>,
@@ -196,7 +197,7 @@ impl RemoteRanks {
     pub fn new(net: Net, control: Handle, home: Weak<dyn WorldHome>, nodes: &[NodeId]) -> Self {
         let up = |node: &NodeId| Some((*node, net.peers().borrow().get(node)?.up?.link));
         let links = Mutex::new(nodes.iter().filter_map(up).collect());
-        Self { net, control, home, books: Mutex::default(), links }
+        Self { packets: net.packet_receiver(), net, control, home, books: Mutex::default(), links }
     }
 
     /// Whether this is the connection that the world knows; the first one is.

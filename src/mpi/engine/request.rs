@@ -7,6 +7,7 @@ use std::task::{Poll, Waker};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::Envelope;
 use crate::mpi::constants as c;
 use crate::mpi::turns;
 
@@ -34,6 +35,12 @@ impl RequestStatus {
         bytes: 0,
         cancelled: false,
     };
+
+    /// Of a receive that took a message.
+    pub(super) fn received(envelope: &Envelope, bytes: u64, error: i32) -> Self {
+        let source = i32::try_from(envelope.source).unwrap_or(c::MPI_ANY_SOURCE);
+        Self { source, tag: envelope.tag, error, bytes, cancelled: false }
+    }
 
     /// Of a receive that may wait for a process that has failed.
     pub fn in_doubt() -> Self {
@@ -92,9 +99,8 @@ impl RankRequest {
 
     /// One that is complete.
     pub fn completed(status: RequestStatus) -> Arc<Self> {
-        let request = Self::pending();
-        request.complete(status, None);
-        request
+        let state = Mutex::new(RequestState { status: Some(status), ..RequestState::default() });
+        Arc::new(Self { done: AtomicBool::new(true), state, ..Self::default() })
     }
 
     /// Completes it, the first time only. Wakes who waits.

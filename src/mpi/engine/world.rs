@@ -6,16 +6,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 
 use super::failure::KnownEnds;
 use super::inbox::{MessageBody, PostedReceive, UnexpectedMessage};
 use super::mailbox::{LockedInbox, RankMailbox};
 use super::remote_ranks::RemoteRanks;
-use super::spin::SpinHistory;
 use super::{RankRequest, RequestStatus, SendTarget, copy};
 use crate::id::{CallId, NodeId};
-use crate::instance::CallControl;
+use crate::instance::{CallControl, SpinHistory};
 use crate::mpi::coll::meeting::Meetings;
 use crate::mpi::constants as c;
 use crate::wire::mpi::WorldId;
@@ -51,8 +49,6 @@ pub struct RankWorld {
 #[derive(Debug, Default)]
 pub(super) struct LocalRank {
     pub inbox: RankMailbox,
-    /// A message came that nobody waited for.
-    pub arrived: Notify,
     /// The core on which it spins for long, from 1 on.
     pub core: AtomicUsize,
     /// Ends the rank.
@@ -94,13 +90,6 @@ impl LocalRank {
             // Nearly always one thread counts.
             sent.messages.fetch_add(1, Ordering::Relaxed);
             sent.bytes.fetch_add(bytes, Ordering::Relaxed);
-        }
-    }
-
-    /// Tells who probes that something may be different.
-    pub fn stir(&self) {
-        if self.inbox.probing.load(Ordering::Acquire) > 0 {
-            self.arrived.notify_waiters();
         }
     }
 }
@@ -156,6 +145,12 @@ impl RankWorld {
     /// Notes whether a spin was in vain.
     pub(super) fn has_spun(&self, in_vain: bool) {
         self.spin.was(in_vain);
+    }
+
+    /// Moves all messages from rings to inboxes: who hears next that a rank sends no more must
+    /// find what it has sent.
+    pub(super) fn empty_rings(&self) {
+        self.places_here().for_each(|(_, place)| drop(place.inbox.lock()));
     }
 
     /// How many ranks it has.
@@ -226,7 +221,7 @@ impl RankWorld {
             request.waits(super::request::WaitingPlace::Kept(to, slot));
         }
         drop(inbox);
-        place.stir();
+        place.inbox.stir();
         Ok(())
     }
 
@@ -293,14 +288,8 @@ pub(super) fn complete(posted: &PostedReceive, message: &UnexpectedMessage) -> R
     if error == c::MPI_SUCCESS && bytes < message.bytes() {
         error = c::MPI_ERR_TRUNCATE;
     }
-    posted.request.complete(received(message, bytes, error), host);
+    posted.request.complete(RequestStatus::received(&message.envelope, bytes, error), host);
     sender
-}
-
-/// The status of a receive that took a message.
-pub(super) fn received(message: &UnexpectedMessage, bytes: u64, error: i32) -> RequestStatus {
-    let source = i32::try_from(message.envelope.source).unwrap_or(c::MPI_ANY_SOURCE);
-    RequestStatus { source, tag: message.envelope.tag, error, bytes, cancelled: false }
 }
 
 /// Fails requests, and those that wait for the messages to be taken.

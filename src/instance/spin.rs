@@ -1,12 +1,12 @@
-//! Whether a rank should spin for a moment before it sleeps. All ranks of a world on a node decide
-//! alike: a rank that spins for one that sleeps would have to wake it each time.
+//! Whether to spin for a moment before sleeping. Those who wait for each other share one history:
+//! who spins for one that sleeps would have to wake it each time.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Most waits in a row that begin without spinning.
 const MOST: u32 = 255;
 
-/// Whether spinning helped the ranks of a world on this node lately.
+/// Whether spinning helped lately.
 #[derive(Debug, Default)]
 pub struct SpinHistory {
     /// How many of the next waits begin without spinning, and how many that was the last time.
@@ -27,7 +27,7 @@ impl SpinHistory {
     }
 
     /// Notes whether a spin was in vain. Each one in vain doubles the number of waits without
-    /// spinning. A spin that was not in vain changes nothing if another rank's was in vain
+    /// spinning. A spin that was not in vain changes nothing if another one's was in vain
     /// meanwhile.
     pub fn was(&self, in_vain: bool) {
         let before = self.skipped.load(Ordering::Relaxed);

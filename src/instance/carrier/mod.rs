@@ -1,0 +1,162 @@
+//! What a worker does next when its guest waits or ends. tokio would wake another worker after three
+//! tasks in a row and after each sleep, which takes longer than a short call. So the task that
+//! *carries* a guest goes on by itself for a while:
+//!
+//! 1. It runs the one call that its guest has just started. If that waits or computes for long, it
+//!    gets an actor of its own.
+//! 2. While no other guest waits for a worker, it *lingers*: it reads the network, and takes the
+//!    next call, whichever thread starts that.
+//!
+//! | file | job |
+//! |---|---|
+//! | `turn` | what a guest has started and woken on this thread |
+//! | `waker` | whether a guest was woken, and how many wait for a worker |
+//! | `lingering` | the one worker that lingers |
+
+mod lingering;
+#[cfg(test)]
+mod tests;
+mod turn;
+mod waker;
+
+use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::{Duration, Instant};
+
+use tokio::runtime::Handle;
+
+use lingering::IdleLookout;
+pub use lingering::ReceiveUntil;
+pub use turn::{CarriedGuests, GuestRun, offer_woken, others_wait};
+use turn::{GuestQueue, WorkerTurn};
+use waker::GuestWaker;
+
+/// How long a task goes on by itself, and how long while other guests wait for a worker.
+const SLICE: Duration = Duration::from_micros(1_000);
+const SLICE_AMONG_OTHERS: Duration = Duration::from_micros(100);
+
+/// What the tasks that carry guests share.
+pub struct GuestCarriers {
+    queue: Arc<GuestQueue>,
+    lookout: IdleLookout,
+}
+
+impl GuestCarriers {
+    /// `assign` has a task of `workers` [carry](Self::carry) guests.
+    pub fn new(workers: Handle, assign: Box<dyn Fn(CarriedGuests) + Send + Sync>) -> Arc<Self> {
+        Arc::new(Self { queue: GuestQueue::new(workers, assign), lookout: IdleLookout::default() })
+    }
+
+    /// Says how a worker that lingers reads the network. The first way stays.
+    pub fn receive_by(&self, receive: ReceiveUntil) {
+        self.lookout.receive_by(receive);
+    }
+
+    /// Has a guest run: next on this worker, on the one that lingers, or on any. Never waits.
+    pub fn start(&self, guest: GuestRun) {
+        if let Err(guest) = self.queue.keep_here(guest).or_else(|guest| self.lookout.give(guest)) {
+            self.queue.assign(guest, None);
+        }
+    }
+
+    /// Runs guests until the first of them has ended, and those that follow it here.
+    pub async fn carry(&self, guests: CarriedGuests) {
+        let (guest, mut chained) = guests.into_parts();
+        let mut carrier = GuestCarrier::new(self, guest);
+        poll_fn(|cx| carrier.poll(cx.waker(), chained.take())).await;
+    }
+}
+
+/// One task.
+struct GuestCarrier<'a> {
+    all: &'a GuestCarriers,
+    guest: Option<GuestRun>,
+    woken: Arc<GuestWaker>,
+    waker: Waker,
+}
+
+impl<'a> GuestCarrier<'a> {
+    fn new(all: &'a GuestCarriers, guest: GuestRun) -> Self {
+        let woken = GuestWaker::new(all.queue.clone());
+        Self { all, guest: Some(guest), waker: woken.clone().into(), woken }
+    }
+
+    fn poll(&mut self, task: &Waker, chained: Option<GuestRun>) -> Poll<()> {
+        let turn = WorkerTurn::begin(&self.all.queue, chained);
+        let begun = Instant::now();
+        let has_time = || {
+            let slice = if self.all.queue.has_waiting() { SLICE_AMONG_OTHERS } else { SLICE };
+            begun.elapsed() < slice
+        };
+        // A guest that is woken while it runs gives way to others.
+        while !self.poll_guest() && self.find_work(&turn, &has_time) && has_time() {}
+        drop(turn);
+        if self.guest.is_none() {
+            return Poll::Ready(());
+        }
+        self.woken.leave(task);
+        Poll::Pending
+    }
+
+    /// Returns whether it was woken meanwhile.
+    fn poll_guest(&mut self) -> bool {
+        self.woken.arrive();
+        let mut cx = Context::from_waker(&self.waker);
+        self.guest.take_if(|guest| guest.as_mut().poll(&mut cx).is_ready());
+        self.is_woken()
+    }
+
+    fn is_woken(&self) -> bool {
+        self.guest.is_some() && self.woken.is_woken()
+    }
+
+    /// Returns whether there is a guest to poll.
+    fn find_work(&mut self, turn: &WorkerTurn, has_time: &impl Fn() -> bool) -> bool {
+        while !self.is_woken() {
+            if !has_time() {
+                return false;
+            }
+            match turn.take_next() {
+                Some(next) if self.guest.is_none() => {
+                    self.guest = Some(next);
+                    self.waker.wake_by_ref();
+                }
+                Some(next) => self.run_beside(next, turn),
+                None if self.linger(turn) => {}
+                None => return false,
+            }
+        }
+        offer_woken();
+        true
+    }
+
+    /// Runs a guest up to its first wait. Its own actor polls it again, with a waker that counts.
+    fn run_beside(&self, mut guest: GuestRun, turn: &WorkerTurn) {
+        let poll = || guest.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        // The hook has logged a panic, and a guest that is dropped tells its caller.
+        if let Ok(Poll::Pending) = catch_unwind(AssertUnwindSafe(poll)) {
+            self.all.queue.assign(guest, turn.take_next());
+        }
+    }
+
+    /// Returns whether work has come for this task.
+    fn linger(&self, turn: &WorkerTurn) -> bool {
+        let has_work = || self.is_woken() || turn.has_next();
+        let others_wait = || self.all.queue.has_waiting();
+        if others_wait() {
+            return false;
+        }
+        if let Some(guest) = self.all.lookout.linger(|| has_work() || others_wait()) {
+            turn.set_next(guest);
+        }
+        has_work()
+    }
+}
+
+impl Drop for GuestCarrier<'_> {
+    fn drop(&mut self) {
+        self.woken.arrive();
+    }
+}

@@ -1,0 +1,125 @@
+//! Guests are plain futures here, and each that is assigned gets a task of tokio.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{OnceLock, Weak, mpsc};
+
+use tokio::runtime::Runtime;
+use tokio::sync::oneshot;
+
+use super::*;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+struct CarrierFixture {
+    carriers: Arc<GuestCarriers>,
+    assigned: Arc<AtomicUsize>,
+    _runtime: Runtime,
+}
+
+impl CarrierFixture {
+    fn new() -> Self {
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(2).build().unwrap();
+        let all = Arc::new(OnceLock::<Weak<GuestCarriers>>::new());
+        let assigned = Arc::new(AtomicUsize::new(0));
+        let (known, count, workers) = (all.clone(), assigned.clone(), runtime.handle().clone());
+        let assign = move |guests| {
+            count.fetch_add(1, Ordering::SeqCst);
+            let all = known.get().and_then(Weak::upgrade).unwrap();
+            workers.spawn(async move { all.carry(guests).await });
+        };
+        let carriers = GuestCarriers::new(runtime.handle().clone(), Box::new(assign));
+        all.get_or_init(|| Arc::downgrade(&carriers));
+        Self { carriers, assigned, _runtime: runtime }
+    }
+
+    /// Runs a guest to its result.
+    fn run<T: Send + 'static>(&self, guest: impl Future<Output = T> + Send + 'static) -> T {
+        let (tell, told) = mpsc::channel();
+        self.carriers.start(Box::pin(async move { tell.send(guest.await).unwrap() }));
+        told.recv_timeout(PATIENCE).unwrap()
+    }
+}
+
+/// Starts a guest, as `chain_call` does.
+fn chain<T: Send + 'static>(
+    carriers: &GuestCarriers,
+    guest: impl Future<Output = T> + Send + 'static,
+) -> oneshot::Receiver<T> {
+    let (tell, told) = oneshot::channel();
+    carriers.start(Box::pin(async move { drop(tell.send(guest.await)) }));
+    told
+}
+
+#[test]
+fn short_calls_that_are_awaited_at_once_need_no_task() {
+    const CALLS: usize = 1_000;
+    let fixture = CarrierFixture::new();
+    let all = fixture.carriers.clone();
+    fixture.run(async move {
+        for call in 0..CALLS {
+            assert_eq!(chain(&all, async move { call }).await, Ok(call));
+        }
+    });
+    // Those at the end of a slice do.
+    assert!(fixture.assigned.load(Ordering::SeqCst) < CALLS / 2);
+}
+
+#[test]
+fn two_calls_of_one_guest_run_at_the_same_time() {
+    let fixture = CarrierFixture::new();
+    let all = fixture.carriers.clone();
+    let begun = Arc::new([AtomicBool::new(false), AtomicBool::new(false)]);
+    let meets = move |me: usize| {
+        let begun = begun.clone();
+        async move {
+            begun[me].store(true, Ordering::SeqCst);
+            let until = Instant::now() + PATIENCE / 2;
+            while !begun[1 - me].load(Ordering::SeqCst) && Instant::now() < until {
+                std::thread::yield_now();
+            }
+            begun[1 - me].load(Ordering::SeqCst)
+        }
+    };
+    let met = fixture.run(async move {
+        let (first, second) = (chain(&all, meets(0)), chain(&all, meets(1)));
+        (first.await, second.await)
+    });
+    assert_eq!(met, (Ok(true), Ok(true)));
+}
+
+#[test]
+fn a_call_that_waits_or_panics_does_not_hold_up_its_caller() {
+    let fixture = CarrierFixture::new();
+    let all = fixture.carriers.clone();
+    fixture.run(async move {
+        let ((ask, asked), (answer, answered)) = (oneshot::channel(), oneshot::channel::<u8>());
+        let waits = chain(&all, async move {
+            ask.send(()).unwrap();
+            answered.await.unwrap()
+        });
+        asked.await.unwrap();
+        answer.send(7).unwrap();
+        assert_eq!(waits.await, Ok(7));
+        assert!(chain::<()>(&all, async { panic!("as a bug would") }).await.is_err());
+    });
+    let until = Instant::now() + PATIENCE;
+    while fixture.carriers.queue.has_waiting() {
+        assert!(Instant::now() < until, "a guest that has ended still counts");
+        std::thread::yield_now();
+    }
+}
+
+#[test]
+fn a_worker_without_work_receives_what_its_guest_waits_for() {
+    let fixture = CarrierFixture::new();
+    let (answer, answered) = oneshot::channel();
+    let answer = parking_lot::Mutex::new(Some(answer));
+    fixture.carriers.receive_by(Box::new(move |_, done| {
+        answer.lock().take().map(|answer| answer.send(std::thread::current().id()));
+        done()
+    }));
+    let (receiver, runner) =
+        fixture.run(async move { (answered.await.unwrap(), std::thread::current().id()) });
+    assert_eq!(receiver, runner);
+}

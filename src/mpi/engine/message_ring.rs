@@ -1,0 +1,199 @@
+//! A ring of short messages to a rank. A message takes one cache line from the sender's core to the
+//! receiver's, where the inbox takes a dozen: only senders write cells, and they look at how far the
+//! receiver has come once a round.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+
+use super::Envelope;
+
+/// Most bytes of such a message.
+pub const MOST: usize = 8 * WORDS;
+/// The first four words share a cache line with the cell's head.
+const WORDS: usize = 12;
+/// Messages that a ring holds.
+pub const CELLS: usize = 16;
+
+/// Keeps what one core writes off the cache lines of others, which are fetched in pairs.
+#[derive(Debug, Default)]
+#[repr(align(128))]
+pub struct OwnLines<T>(pub T);
+
+/// The ring. Any thread may put; one at a time may take.
+#[derive(Debug, Default)]
+pub struct MessageRing {
+    cells: [OwnLines<RingCell>; CELLS],
+    senders: OwnLines<Mutex<RingCounts>>,
+    taken: OwnLines<AtomicU64>,
+}
+
+/// What senders know.
+#[derive(Debug, Default)]
+struct RingCounts {
+    put: u64,
+    taken: u64,
+}
+
+#[derive(Debug, Default)]
+#[repr(C)]
+struct RingCell {
+    /// Of its message, from 1 on; written last.
+    number: AtomicU64,
+    context: AtomicU64,
+    /// The sender, by its ranks in the communicator and in the world.
+    sender: AtomicU64,
+    /// The tag, and how many bytes there are.
+    mark: AtomicU64,
+    words: [AtomicU64; WORDS],
+}
+
+/// A message that fits into a ring.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShortMessage {
+    /// How it was sent.
+    pub envelope: Envelope,
+    /// By whom, by the rank in the world.
+    pub from: u32,
+    len: usize,
+    bytes: [u8; MOST],
+}
+
+impl ShortMessage {
+    /// One whose bytes `fill` writes; `None` if they are too many, or if that fails.
+    pub fn new(
+        from: u32,
+        envelope: Envelope,
+        len: u64,
+        fill: impl FnOnce(&mut [u8]) -> bool,
+    ) -> Option<Self> {
+        let len = usize::try_from(len).ok()?;
+        let mut bytes = [0; MOST];
+        fill(bytes.get_mut(..len)?).then_some(Self { envelope, from, len, bytes })
+    }
+
+    /// Its bytes.
+    pub fn bytes(&self) -> &[u8] {
+        &self.bytes[..self.len]
+    }
+}
+
+impl MessageRing {
+    /// Adds a message, unless the ring is full.
+    pub fn put(&self, message: &ShortMessage) -> bool {
+        let mut counts = self.senders.0.lock();
+        if counts.put - counts.taken == CELLS as u64 {
+            counts.taken = self.taken.0.load(Ordering::Acquire);
+            if counts.put - counts.taken == CELLS as u64 {
+                return false;
+            }
+        }
+        let cell = self.cell(counts.put);
+        let Envelope { context, source, tag } = message.envelope;
+        let words = message.bytes.as_chunks().0.iter().take(message.len.div_ceil(8));
+        // The line that the receiver watches last, so that it is taken from there once.
+        for (word, bytes) in cell.words.iter().zip(words).rev() {
+            word.store(u64::from_le_bytes(*bytes), Ordering::Relaxed);
+        }
+        cell.context.store(context, Ordering::Relaxed);
+        cell.sender.store(pair(source, message.from), Ordering::Relaxed);
+        cell.mark.store(pair(tag.cast_unsigned(), message.len as u32), Ordering::Relaxed);
+        counts.put += 1;
+        cell.number.store(counts.put, Ordering::Release);
+        true
+    }
+
+    /// Whether a message is in it.
+    pub fn has_message(&self) -> bool {
+        self.first().is_some()
+    }
+
+    /// Takes the first message out, if it is wanted.
+    pub fn take_if(&self, wanted: impl FnOnce(&Envelope) -> bool) -> Option<ShortMessage> {
+        let (number, cell) = self.first()?;
+        let (source, from) = halves(cell.sender.load(Ordering::Relaxed));
+        let (tag, len) = halves(cell.mark.load(Ordering::Relaxed));
+        let context = cell.context.load(Ordering::Relaxed);
+        let envelope = Envelope { context, source, tag: tag.cast_signed() };
+        if !wanted(&envelope) {
+            return None;
+        }
+        let mut message = ShortMessage { envelope, from, len: len as usize, bytes: [0; MOST] };
+        let words = cell.words.iter().take(message.len.div_ceil(8));
+        for (bytes, word) in message.bytes.as_chunks_mut().0.iter_mut().zip(words) {
+            *bytes = word.load(Ordering::Relaxed).to_le_bytes();
+        }
+        self.taken.0.store(number, Ordering::Release);
+        Some(message)
+    }
+
+    fn first(&self) -> Option<(u64, &RingCell)> {
+        let taken = self.taken.0.load(Ordering::Relaxed);
+        let cell = self.cell(taken);
+        (cell.number.load(Ordering::Acquire) == taken + 1).then_some((taken + 1, cell))
+    }
+
+    fn cell(&self, before: u64) -> &RingCell {
+        &self.cells[(before % CELLS as u64) as usize].0
+    }
+}
+
+fn pair(high: u32, low: u32) -> u64 {
+    u64::from(high) << 32 | u64::from(low)
+}
+
+#[allow(clippy::cast_possible_truncation, reason = "each has 32 bits")]
+fn halves(pair: u64) -> (u32, u32) {
+    ((pair >> 32) as u32, pair as u32)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn message(from: u32, tag: i32, len: usize) -> Option<ShortMessage> {
+        ShortMessage::new(from, Envelope { context: 8, source: from, tag }, len as u64, |bytes| {
+            bytes.iter_mut().zip(tag..).for_each(|(byte, count)| *byte = count as u8);
+            true
+        })
+    }
+
+    #[test]
+    fn messages_come_out_as_they_went_in_and_a_full_ring_takes_none() {
+        let ring = MessageRing::default();
+        assert_eq!(message(7, 0, MOST + 1), None);
+        for len in [0, 1, 8, 13, MOST] {
+            let all: Vec<_> = (-3..).filter_map(|tag| message(7, tag, len)).take(CELLS).collect();
+            assert!(!ring.has_message() && all.iter().all(|message| ring.put(message)));
+            assert!(!ring.put(&all[0]) && ring.take_if(|_| false).is_none());
+            assert_eq!(std::iter::from_fn(|| ring.take_if(|_| true)).collect::<Vec<_>>(), all);
+        }
+    }
+
+    #[test]
+    fn of_many_senders_each_message_arrives_once_and_whole() {
+        const TIMES: i32 = 2_000;
+        let ring = &MessageRing::default();
+        std::thread::scope(|threads| {
+            for from in 0..3 {
+                threads.spawn(move || {
+                    for message in (0..TIMES).filter_map(|tag| message(from, tag, MOST)) {
+                        while !ring.put(&message) {
+                            std::thread::yield_now();
+                        }
+                    }
+                });
+            }
+            let mut next = [0; 3];
+            while next != [TIMES; 3] {
+                let Some(taken) = ring.take_if(|_| true) else {
+                    std::thread::yield_now();
+                    continue;
+                };
+                let next = &mut next[taken.from as usize];
+                assert_eq!(message(taken.from, *next, MOST), Some(taken));
+                *next += 1;
+            }
+        });
+    }
+}

@@ -1,0 +1,80 @@
+//! How a rank waits before it sleeps: it looks again and again, and reads the network by itself if
+//! its message may come from there.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use super::world::{LocalRank, RankWorld};
+use crate::instance::offer_woken;
+use crate::net::PacketReceiver;
+
+/// How long a rank spins before it offers its core to other threads, and again between offers
+/// while it reads the network.
+const SPIN: Duration = Duration::from_micros(20);
+/// How long it spins in all. Where cores are virtual, this costs less than to sleep and wake up.
+const SPIN_YIELDING: Duration = Duration::from_micros(200);
+/// Looks between two checks of the clock.
+const LOOKS_PER_CHECK: u32 = 24;
+
+/// One wait of a rank.
+pub(super) struct RankSpinner<'a> {
+    world: &'a RankWorld,
+    place: &'a Arc<LocalRank>,
+    packets: Option<&'a PacketReceiver>,
+}
+
+impl<'a> RankSpinner<'a> {
+    /// For something of this rank of the world, or of any.
+    pub fn new(world: &'a RankWorld, place: &'a Arc<LocalRank>, source: Option<u32>) -> Self {
+        let is_far = source.map_or(world.spread, |source| world.here(source).is_none());
+        let packets = world.remote.as_ref().filter(|_| is_far).map(|remote| &remote.packets);
+        Self { world, place, packets }
+    }
+
+    /// Spins until `done` says so, as long as a running rank may need to send; returns whether it did.
+    pub fn until(&self, mut done: impl FnMut() -> bool) -> bool {
+        let found = looks(&mut done) || self.for_long(&mut done);
+        self.world.has_spun(!found);
+        found
+    }
+
+    /// Looks until this time at most.
+    pub fn look_until(&self, until: Instant, done: &mut impl FnMut() -> bool) -> bool {
+        if let Some(packets) = self.packets {
+            return packets.receive_until(until, || {
+                // Packets may be for other guests.
+                offer_woken();
+                done()
+            });
+        }
+        while !looks(done) {
+            if Instant::now() >= until {
+                return false;
+            }
+        }
+        true
+    }
+
+    fn for_long(&self, done: &mut impl FnMut() -> bool) -> bool {
+        let begun = Instant::now();
+        let between_offers = if self.packets.is_some() { SPIN } else { Duration::ZERO };
+        let mut found = self.look_until(begun + SPIN, done);
+        while !found && begun.elapsed() < SPIN_YIELDING && !self.world.shares_core(self.place) {
+            std::thread::yield_now();
+            found = self.look_until(Instant::now() + between_offers, done);
+        }
+        self.place.core.store(0, Ordering::Relaxed);
+        found
+    }
+}
+
+fn looks(done: &mut impl FnMut() -> bool) -> bool {
+    (0..LOOKS_PER_CHECK).any(|_| {
+        let found = done();
+        if !found {
+            std::hint::spin_loop();
+        }
+        found
+    })
+}
