@@ -16,7 +16,8 @@ const CARRIED: &[&str] = &[
     "sdk/templates",
     "scripts/lib.sh",
     "scripts/setup.d/clang-22",
-    "scripts/setup.d/libcxx",
+    "scripts/setup.d/libraries",
+    "scripts/setup.d/libraries.d",
     "scripts/setup.d/packages.sh",
     "scripts/setup.d/toolchains",
 ];

@@ -10,6 +10,10 @@ set(CMAKE_CXX_COMPILER "${CMAKE_CURRENT_LIST_DIR}/bin/mpicxx")
 set(MPIEXEC_EXECUTABLE "${CMAKE_CURRENT_LIST_DIR}/bin/mpiexec" CACHE FILEPATH "")
 set(CMAKE_CROSSCOMPILING_EMULATOR "${CMAKE_CURRENT_LIST_DIR}/bin/mpiexec")
 
+# Else FindThreads finds pthread_create in the libc, which makes no thread, and gives no option.
+set(CMAKE_HAVE_LIBC_PTHREAD FALSE CACHE INTERNAL "")
+set(THREADS_PREFER_PTHREAD_FLAG TRUE)
+
 # Libraries are looked for among those for WebAssembly alone, as m for find_library(M m).
 execute_process(COMMAND "${CMAKE_C_COMPILER}" -print-file-name=libm.a OUTPUT_VARIABLE libm)
 get_filename_component(libraries "${libm}" DIRECTORY)

@@ -130,11 +130,12 @@ foreign() {
         fail "$1 changes what a program means, and clang does not know it"
         ;;
     -gstabs* | -gcoff* | -gxcoff* | -gvms*) replies=(-g) ;;
-    -static | -static-libgcc | -static-libstdc++ | -rdynamic | -pie | -no-pie | -fPIE | -fpie | -pthread | \
-        -pthreads | -mt) ;;
+    -static | -static-libgcc | -static-libstdc++ | -rdynamic | -pie | -no-pie | -fPIE | -fpie) ;;
+    # threads.sh has noted these.
+    -pthread | -pthreads | -mt | -fopenmp | -fopenmp=* | -lgomp | -liomp5 | -lomp) ;;
     # What calls functions that it declares otherwise is put right by their names. Debug information goes anyway.
     -s) ;;
-    -lgomp | -liomp5 | -lomp | -lgcc | -lgcc_s | -lstdc++fs | -ldl) ;;
+    -latomic | -lgcc | -lgcc_s | -lstdc++fs | -ldl) ;;
     -lstdc++) replies=(-lc++) ;;
     *) is_gccs "$1" || is_of_a_processor "$1" || replies=("$1") ;;
     esac

@@ -65,6 +65,7 @@ is_library() {
 linked=() unlinked=()
 find_linked() {
     local option before="" folder folders=() found
+    linked=() unlinked=()
     for option in "$@"; do
         if [ "$before" = -L ]; then folders+=("$option"); fi
         case $option in -L?*) folders+=("${option#-L}") ;; esac

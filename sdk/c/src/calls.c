@@ -6,7 +6,7 @@
 
 #include "imports.h"
 
-static int last_error;
+static _Thread_local int last_error;
 
 int faasm_errno(void)
 {

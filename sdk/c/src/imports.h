@@ -52,6 +52,13 @@ FAASM_IMPORT("memory_discard") int32_t host_memory_discard(void *at, size_t len)
 // Moves the program's break, and returns where it is; NULL only asks.
 FAASM_IMPORT("memory_break") int64_t host_memory_break(void *at);
 
+// Threads, as wasi-threads has them: the host calls `wasi_thread_start` with an id and this. Negative if it refuses.
+__attribute__((import_module("wasi"), import_name("thread-spawn"))) int32_t host_thread_spawn(void *argument);
+// Ends the calling thread, from any depth.
+FAASM_IMPORT("thread_exit") _Noreturn void host_thread_exit(void);
+// How many threads the function may run at once.
+FAASM_IMPORT("thread_count") int32_t host_thread_count(void);
+
 // Libraries that a program loads while it runs; negative numbers are errors, of which `library_said` has the text.
 // `library_load` compiles one and writes 12 bytes: how much memory it needs for its data, how that is aligned,
 // and how long the names are of the libraries that it needs, each with its NUL.

@@ -1,5 +1,5 @@
 // An exception that nobody catches ends the program, and is named on stderr. WebAssembly has no place
-// for that but around main.
+// for that but around main, and around a thread.
 #include <cxxabi.h>
 #include <exception>
 #include <stdio.h>
@@ -40,6 +40,18 @@ __attribute__((constructor(101))) void handle() { std::set_terminate(end); }
 
 extern "C" int program_main(void) __asm__("__real_" MAIN);
 extern "C" int guarded_main(void) __asm__("__wrap_" MAIN);
+
+#ifdef __wasm_atomics__
+// src/pthread runs each thread in this.
+extern "C" void *__faasm_guard_thread(void *(*run)(void *), void *argument)
+{
+    try {
+        return run(argument);
+    } catch (...) {
+        std::terminate();
+    }
+}
+#endif
 
 int guarded_main(void)
 {

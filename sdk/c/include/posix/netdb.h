@@ -28,7 +28,7 @@ int gethostbyname2_r(const char *name, int family, struct hostent *host, char *r
                      struct hostent **found, int *error);
 int gethostbyname_r(const char *name, struct hostent *host, char *room, size_t size,
                     struct hostent **found, int *error);
-extern int h_errno;
+extern __thread int h_errno;
 const char *hstrerror(int error);
 void herror(const char *message);
 

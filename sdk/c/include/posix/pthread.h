@@ -1,4 +1,5 @@
-// Threads, for a libc without them: there is one, and making another fails with EAGAIN.
+// What programs expect of pthread.h beyond the libc's, and all of it for a libc that has none. Without -pthread
+// there is one thread, and making another fails with EAGAIN.
 #ifndef FAASM_POSIX_PTHREAD_H
 #define FAASM_POSIX_PTHREAD_H
 
@@ -30,7 +31,6 @@ extern "C" {
 #include <bits/alltypes.h>
 
 #define PTHREAD_MUTEX_INITIALIZER {{{0}}}
-#define PTHREAD_RECURSIVE_MUTEX_INITIALIZER_NP {{{0, 1}}}
 #define PTHREAD_COND_INITIALIZER {{{0}}}
 #define PTHREAD_RWLOCK_INITIALIZER {{{0}}}
 #define PTHREAD_ONCE_INIT 0
@@ -177,6 +177,14 @@ int pthread_getconcurrency(void);
 
 #endif
 
+// As with glibc. A mutex begins with its kind.
+#define PTHREAD_RECURSIVE_MUTEX_INITIALIZER_NP {{{PTHREAD_MUTEX_RECURSIVE}}}
+#define PTHREAD_ERRORCHECK_MUTEX_INITIALIZER_NP {{{PTHREAD_MUTEX_ERRORCHECK}}}
+#define PTHREAD_ADAPTIVE_MUTEX_INITIALIZER_NP PTHREAD_MUTEX_INITIALIZER
+#define PTHREAD_MUTEX_RECURSIVE_NP PTHREAD_MUTEX_RECURSIVE
+#define PTHREAD_MUTEX_ERRORCHECK_NP PTHREAD_MUTEX_ERRORCHECK
+#define PTHREAD_MUTEX_ADAPTIVE_NP PTHREAD_MUTEX_NORMAL
+
 // The libc has macros here that do not compile: code that never runs may have such calls.
 #undef pthread_exit
 #undef pthread_cancel
@@ -201,6 +209,13 @@ int pthread_getschedparam(pthread_t thread, int *__restrict policy,
 int pthread_setschedparam(pthread_t thread, int policy, const struct sched_param *how);
 int pthread_attr_setaffinity_np(pthread_attr_t *attributes, size_t size, const cpu_set_t *set);
 int pthread_yield(void);
+// Only with threads.
+int pthread_mutex_clocklock(pthread_mutex_t *__restrict mutex, clockid_t clock,
+                            const struct timespec *__restrict until);
+int pthread_cond_clockwait(pthread_cond_t *__restrict condition, pthread_mutex_t *__restrict mutex,
+                           clockid_t clock, const struct timespec *__restrict until);
+int pthread_rwlock_clockrdlock(pthread_rwlock_t *lock, clockid_t clock, const struct timespec *until);
+int pthread_rwlock_clockwrlock(pthread_rwlock_t *lock, clockid_t clock, const struct timespec *until);
 
 #ifdef __cplusplus
 }

@@ -1,4 +1,4 @@
-// What programs expect of sched.h beyond the libc's: a rank has one processor.
+// What programs expect of sched.h beyond the libc's. A program has as many processors as it may run threads at once.
 #ifndef FAASM_POSIX_SCHED_H
 #define FAASM_POSIX_SCHED_H
 

@@ -5,9 +5,13 @@
 #include <unistd.h>
 
 #include "../imports.h"
+#include "../locked.h"
+
+LOCK(the_break);
 
 int brk(void *at)
 {
+    LOCKED(the_break);
     if (at != NULL && host_memory_break(at) >= 0)
         return 0;
     errno = ENOMEM;
@@ -16,6 +20,7 @@ int brk(void *at)
 
 void *sbrk(intptr_t by)
 {
+    LOCKED(the_break);
     const int64_t now = host_memory_break(NULL);
     if (now >= 0 && by == 0)
         return (void *)(uintptr_t)now;

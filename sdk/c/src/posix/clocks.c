@@ -7,6 +7,11 @@ struct __clockid {
 };
 
 const struct __clockid faasm_processor_clock = {__WASI_CLOCKID_PROCESS_CPUTIME_ID};
+#ifdef __wasm_atomics__
+const struct __clockid faasm_thread_clock = {__WASI_CLOCKID_THREAD_CPUTIME_ID};
+#else
+const struct __clockid faasm_thread_clock = {__WASI_CLOCKID_PROCESS_CPUTIME_ID};
+#endif
 
 clock_t __clock(void);
 

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "../imports.h"
+#include "../locked.h"
 
 #define WEAK __attribute__((weak))
 // What is at least so large the host maps, and goes back to it.
@@ -56,8 +57,9 @@ struct Opening {
 };
 static const struct Opening *opening;
 
-static char error[1200];
-static int failed;
+static _Thread_local char error[1200];
+static _Thread_local int failed;
+LOCK(loader);
 
 __attribute__((format(printf, 1, 2))) static void *fail(const char *format, ...)
 {
@@ -369,6 +371,7 @@ static struct Library *open_one(const char *file, int flags)
 
 WEAK void *dlopen(const char *file, int flags)
 {
+    LOCKED(loader);
     if (!(flags & (RTLD_NOW | RTLD_LAZY)))
         return fail("%s: invalid mode for dlopen(): %s", file == NULL ? "" : file, strerror(EINVAL));
     return file == NULL || *file == 0 ? &program : open_one(file, flags);
@@ -376,6 +379,7 @@ WEAK void *dlopen(const char *file, int flags)
 
 WEAK void *dlsym(void *__restrict handle, const char *__restrict name)
 {
+    LOCKED(loader);
     const struct Library *const library = handle;
     int place = HOST_EVERYWHERE;
     if (handle == RTLD_NEXT)
@@ -394,6 +398,7 @@ WEAK void *dlsym(void *__restrict handle, const char *__restrict name)
 
 WEAK int dlclose(void *handle)
 {
+    LOCKED(loader);
     if (handle == NULL || !is_open(handle)) {
         fail("dlclose: the handle is of no open library");
         return -1;
@@ -421,6 +426,7 @@ static struct Named *named;
 
 WEAK int dladdr(const void *address, Dl_info *into)
 {
+    LOCKED(loader);
     struct Named *found = named;
     while (found != NULL && found->address != address)
         found = found->next;

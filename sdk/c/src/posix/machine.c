@@ -1,4 +1,4 @@
-// What programs ask about the machine: times, limits, memory, processors, names.
+// What programs ask about the machine: times, limits, memory, names.
 #include <errno.h>
 #include <malloc.h>
 #include <sched.h>
@@ -150,22 +150,6 @@ int shm_unlink(const char *name)
     return refuse(ENOENT);
 }
 
-int sched_getcpu(void) { return 0; }
-
-int sched_getaffinity(pid_t pid, size_t size, cpu_set_t *set)
-{
-    (void)pid;
-    memset(set, 0, size);
-    CPU_SET(0, set);
-    return 0;
-}
-
-int sched_setaffinity(pid_t pid, size_t size, const cpu_set_t *set)
-{
-    (void)pid, (void)size;
-    return CPU_ISSET(0, set) ? 0 : refuse(EINVAL);
-}
-
 int getcpu(unsigned *cpu, unsigned *node)
 {
     if (cpu != NULL)
@@ -269,9 +253,5 @@ int sysinfo(struct sysinfo *info)
     info->procs = 1;
     return 0;
 }
-
-WEAK int get_nprocs(void) { return 1; }
-
-WEAK int get_nprocs_conf(void) { return 1; }
 
 char *secure_getenv(const char *name) { return getenv(name); }

@@ -13,6 +13,7 @@
 #include <wasi/api.h>
 
 #include "../imports.h"
+#include "../locked.h"
 
 #define PAGE 4096
 // What is compared, and written if it differs, at once.
@@ -47,6 +48,7 @@ struct View {
 
 static struct Block *blocks;
 static struct View *views;
+LOCK(mappings);
 
 void faasm_write_mapped(void);
 int faasm_keeps_mapped(int fd);
@@ -251,6 +253,7 @@ static int fill(char *at, size_t size, int protection, int flags, int fd, off_t 
 
 void *mmap(void *address, size_t length, int protection, int flags, int fd, off_t offset)
 {
+    LOCKED(mappings);
     const uintptr_t first = (uintptr_t)address;
     const size_t size = pages_of(length) * PAGE;
     if (length == 0 || length > SIZE_MAX - PAGE ||
@@ -328,6 +331,7 @@ static int write_back(struct View *of, size_t from, size_t to)
 
 int msync(void *address, size_t length, int flags)
 {
+    LOCKED(mappings);
     (void)flags;
     const uintptr_t first = (uintptr_t)address;
     int result = 0;
@@ -341,6 +345,7 @@ int msync(void *address, size_t length, int flags)
 
 int munmap(void *address, size_t length)
 {
+    LOCKED(mappings);
     const uintptr_t first = (uintptr_t)address;
     if (first % PAGE != 0 || length == 0 || length > UINTPTR_MAX - first - PAGE)
         return refuse(EINVAL);
@@ -355,6 +360,7 @@ int munmap(void *address, size_t length)
 // Also what _exit does first. As a destructor it comes behind what the program itself does at its end.
 __attribute__((destructor(101))) void faasm_write_mapped(void)
 {
+    LOCKED(mappings);
     for (struct View *each = views; each != NULL; each = each->next)
         write_back(each, 0, each->size);
 }
@@ -363,6 +369,7 @@ __attribute__((destructor(101))) void faasm_write_mapped(void)
 // program does not know. There is no other way to have one more, so something else is opened first.
 int faasm_keeps_mapped(int fd)
 {
+    LOCKED(mappings);
     int own = -1;
     for (struct View *each = views; each != NULL; each = each->next) {
         if (each->found == NULL || each->fd != fd)
@@ -394,6 +401,7 @@ int mprotect(void *address, size_t length, int protection)
 // stays as it is.
 int madvise(void *address, size_t length, int advice)
 {
+    LOCKED(mappings);
     const uintptr_t first = (uintptr_t)address;
     if (first % PAGE != 0 || length > UINTPTR_MAX - first - PAGE)
         return refuse(EINVAL);
@@ -427,6 +435,7 @@ int posix_madvise(void *address, size_t length, int advice)
 // Memory of the program's own of another size: the beginning moves along.
 void *mremap(void *address, size_t old, size_t length, int flags, ...)
 {
+    LOCKED(mappings);
     const uintptr_t first = (uintptr_t)address;
     const size_t size = pages_of(length) * PAGE, had = pages_of(old) * PAGE;
     if (first % PAGE != 0 || old == 0 || length == 0 || length > SIZE_MAX - PAGE || (flags & MREMAP_FIXED)) {

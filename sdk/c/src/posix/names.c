@@ -19,7 +19,7 @@
 // Puts something new in place of the last six characters before a suffix of so many, which are X.
 static int fill_before(char *name, size_t suffix)
 {
-    static unsigned count;
+    static _Atomic unsigned count;
     size_t length = strlen(name) - suffix;
     if (length < 6 || length > strlen(name) || strncmp(name + length - 6, "XXXXXX", 6) != 0) {
         errno = EINVAL;

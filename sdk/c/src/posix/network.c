@@ -14,7 +14,7 @@
 #define MOST 64
 #define WEAK __attribute__((weak))
 
-int h_errno;
+_Thread_local int h_errno;
 const struct in6_addr in6addr_any = IN6ADDR_ANY_INIT;
 const struct in6_addr in6addr_loopback = IN6ADDR_LOOPBACK_INIT;
 
@@ -27,7 +27,7 @@ WEAK in_addr_t inet_addr(const char *text)
 
 WEAK char *inet_ntoa(struct in_addr address)
 {
-    static char text[16];
+    static _Thread_local char text[16];
     const unsigned char *part = (const unsigned char *)&address;
     snprintf(text, sizeof text, "%d.%d.%d.%d", part[0], part[1], part[2], part[3]);
     return text;

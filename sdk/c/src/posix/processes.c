@@ -99,7 +99,9 @@ pid_t getpid(void)
     return 42 + (rank != NULL ? atoi(rank) : 0);
 }
 
+#ifndef FAASM_OWN_THREADS
 pid_t gettid(void) { return getpid(); }
+#endif
 
 pid_t getppid(void) { return 1; }
 

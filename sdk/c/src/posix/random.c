@@ -5,6 +5,8 @@
 #include <stdint.h>
 #include <stdlib.h>
 
+#include "../locked.h"
+
 #define KINDS 5
 
 // Generators by the memory that they are given: each word is the sum of two before it.
@@ -16,6 +18,7 @@ static const struct {
 // The first word of the memory says how to go on with the others.
 static int32_t usual[32];
 static struct random_data now;
+LOCK(generator);
 
 int random_r(struct random_data *data, int32_t *result)
 {
@@ -89,12 +92,14 @@ static struct random_data *begun(void)
 
 char *initstate(unsigned seed, char *memory, size_t size)
 {
+    LOCKED(generator);
     char *before = (char *)begun()->__faasm_words;
     return initstate_r(seed, memory, size, &now) == 0 ? before : NULL;
 }
 
 char *setstate(char *memory)
 {
+    LOCKED(generator);
     char *before = (char *)begun()->__faasm_words;
     setstate_r(memory, &now);
     return before;
@@ -102,12 +107,17 @@ char *setstate(char *memory)
 
 long random(void)
 {
+    LOCKED(generator);
     int32_t result;
     random_r(begun(), &result);
     return result;
 }
 
-void srandom(unsigned seed) { srandom_r(seed, begun()); }
+void srandom(unsigned seed)
+{
+    LOCKED(generator);
+    srandom_r(seed, begun());
+}
 
 int rand(void) { return (int)random(); }
 

@@ -1,16 +1,21 @@
 // Signals of a program that gets none from outside: what it raises itself reaches its handlers, at once or
 // when it is unblocked. All of what the libc has of this is here, since it knows neither masks nor sigaction.
+#include "signals.h"
+
 #include <errno.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
+
+#include "../locked.h"
 
 #define LAST 64
 
 static struct sigaction actions[LAST + 1];
-static sigset_t blocked, pending;
+static _Thread_local sigset_t blocked, pending;
+// What waits for any thread.
+static sigset_t pending_for_all;
+LOCK(signals);
 
 // What SIG_ERR and SIG_IGN are the addresses of.
 void __SIG_ERR(int number) { (void)number; }
@@ -74,17 +79,25 @@ static void by_default(int number)
     __builtin_trap();
 }
 
+// What is to be done about a signal that comes now.
+static struct sigaction use_action(int number)
+{
+    LOCKED(signals);
+    const struct sigaction action = actions[number];
+    if ((action.sa_flags & (int)SA_RESETHAND) != 0 && action.sa_handler != SIG_IGN)
+        actions[number] = (struct sigaction){0};
+    return action;
+}
+
 static void deliver(int number)
 {
-    const struct sigaction action = actions[number];
+    const struct sigaction action = use_action(number);
     if (action.sa_handler == SIG_IGN)
         return;
     if (action.sa_handler == SIG_DFL) {
         by_default(number);
         return;
     }
-    if ((action.sa_flags & (int)SA_RESETHAND) != 0)
-        actions[number] = (struct sigaction){0};
     const sigset_t before = blocked;
     sigset_t during = action.sa_mask;
     if ((action.sa_flags & SA_NODEFER) == 0)
@@ -100,14 +113,39 @@ static void deliver(int number)
 }
 
 // Takes the first of these signals that waits; 0 if none does.
-static int take(const sigset_t *set, int wanted)
+static int take(const sigset_t *set)
 {
-    for (int number = 1; number <= LAST; number++) {
-        if (sigismember(&pending, number) && sigismember(set, number) == wanted) {
-            sigdelset(&pending, number);
-            return number;
-        }
-    }
+    LOCKED(signals);
+    sigset_t *const from = (pending & *set) != 0 ? &pending : &pending_for_all;
+    const int number = __builtin_ffsll((long long)(*from & *set));
+    if (number != 0)
+        sigdelset(from, number);
+    return number;
+}
+
+static int deliver_unblocked(void)
+{
+    int count = 0;
+    for (int number; (number = take(&(sigset_t){~blocked})) != 0; count++)
+        deliver(number);
+    return count;
+}
+
+int faasm_receive_signals(sigset_t set)
+{
+    pending |= set;
+    return deliver_unblocked() > 0;
+}
+
+int faasm_signal_program(int number)
+{
+    if (sigismember(&blocked, number) != 1)
+        return raise(number);
+    LOCKED(signals);
+    sigaddset(&pending_for_all, number);
+#ifdef FAASM_OWN_THREADS
+    faasm_announce_signal();
+#endif
     return 0;
 }
 
@@ -137,6 +175,7 @@ int sigaction(int number, const struct sigaction *__restrict action,
         errno = EINVAL;
         return -1;
     }
+    LOCKED(signals);
     const struct sigaction before = actions[number];
     if (action != NULL)
         actions[number] = *action;
@@ -171,43 +210,48 @@ int sigprocmask(int how, const sigset_t *__restrict set, sigset_t *__restrict ol
     sigdelset(&blocked, SIGSTOP);
     if (old != NULL)
         *old = before;
-    for (int number; (number = take(&blocked, 0)) != 0;)
-        deliver(number);
+    deliver_unblocked();
     return 0;
 }
 
 int sigpending(sigset_t *set)
 {
-    *set = pending;
+    LOCKED(signals);
+    *set = pending | pending_for_all;
     return 0;
 }
 
-// Unless a signal waits already, nothing would ever wake it.
+#ifndef FAASM_OWN_THREADS
+// Unless a signal waits already, nobody would ever send one.
+int faasm_await_signal(int (*take)(const sigset_t *), const sigset_t *set, const struct timespec *within)
+{
+    const int number = take(set);
+    if (number != 0)
+        return number;
+    if (within != NULL)
+        nanosleep(within, NULL);
+    errno = within != NULL ? EAGAIN : ENOSYS;
+    return -1;
+}
+#endif
+
 int sigsuspend(const sigset_t *set)
 {
-    const int number = take(set, 0);
-    errno = ENOSYS;
-    if (number == 0)
-        return -1;
     const sigset_t before = blocked;
     blocked = *set;
-    deliver(number);
+    const int number = faasm_await_signal(take, &(sigset_t){~*set}, NULL), why = number > 0 ? EINTR : errno;
+    if (number > 0)
+        deliver(number);
     sigprocmask(SIG_SETMASK, &before, NULL);
-    errno = EINTR;
+    errno = why;
     return -1;
 }
 
 int sigtimedwait(const sigset_t *__restrict set, siginfo_t *__restrict about,
                  const struct timespec *__restrict within)
 {
-    const int number = take(set, 1);
-    if (number == 0) {
-        if (within != NULL)
-            nanosleep(within, NULL);
-        errno = within != NULL ? EAGAIN : ENOSYS;
-        return -1;
-    }
-    if (about != NULL)
+    const int number = faasm_await_signal(take, set, within);
+    if (number > 0 && about != NULL)
         *about = (siginfo_t){.si_signo = number, .si_pid = getpid(), .si_uid = getuid()};
     return number;
 }

@@ -5,21 +5,25 @@
 #include <sys/time.h>
 #include <unistd.h>
 
+#include "signals.h"
+
 int kill(pid_t pid, int number)
 {
     if (pid == getpid() || pid == 0)
-        return number == 0 ? 0 : raise(number);
+        return number == 0 ? 0 : faasm_signal_program(number);
     errno = ESRCH;
     return -1;
 }
 
 int killpg(pid_t group, int number) { return kill(group, number); }
 
+#ifndef FAASM_OWN_THREADS
 int pthread_kill(pthread_t thread, int number)
 {
     (void)thread;
     return number == 0 || raise(number) == 0 ? 0 : errno;
 }
+#endif
 
 int pthread_sigmask(int how, const sigset_t *__restrict set, sigset_t *__restrict old)
 {
@@ -97,7 +101,10 @@ int sigwaitinfo(const sigset_t *__restrict set, siginfo_t *__restrict about)
 
 int sigwait(const sigset_t *__restrict set, int *__restrict number)
 {
-    const int found = sigwaitinfo(set, NULL);
+    int found;
+    do
+        found = sigwaitinfo(set, NULL);
+    while (found < 0 && errno == EINTR);
     if (found > 0)
         *number = found;
     return found > 0 ? 0 : errno;
@@ -105,8 +112,9 @@ int sigwait(const sigset_t *__restrict set, int *__restrict number)
 
 int pause(void)
 {
-    errno = ENOSYS;
-    return -1;
+    sigset_t blocked;
+    sigprocmask(SIG_BLOCK, NULL, &blocked);
+    return sigsuspend(&blocked);
 }
 
 int sigaltstack(const stack_t *__restrict stack, stack_t *__restrict old)

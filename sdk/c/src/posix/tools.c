@@ -92,17 +92,6 @@ int mrand48_r(struct drand48_data *state, long *result)
     return jrand48_r(state->__faasm_x, state, result);
 }
 
-// There is one thread: a stream is always its own.
-void flockfile(FILE *stream) { (void)stream; }
-
-int ftrylockfile(FILE *stream)
-{
-    (void)stream;
-    return 0;
-}
-
-void funlockfile(FILE *stream) { (void)stream; }
-
 // Numbers do not trap.
 int feenableexcept(int which) { return (which & FE_ALL_EXCEPT) == 0 ? 0 : -1; }
 

@@ -5,6 +5,8 @@
 #include <string.h>
 #include <time.h>
 
+#include "../locked.h"
+
 #define HOUR 3600
 #define DAY (24 * HOUR)
 
@@ -26,6 +28,7 @@ const char __utc[] = "GMT";
 static struct Time times[2] = {{.name = "UTC"}, {.name = "UTC"}};
 static int has_summer;
 static char known[64];
+LOCK(zone);
 
 // Only linked into programs that use what it sets.
 __attribute__((weak)) void faasm_set_timezone(char *winter, char *summer, long behind, int has_summer);
@@ -112,6 +115,7 @@ static void read_zone(const char *text)
 
 void faasm_look_at_zone(void)
 {
+    LOCKED(zone);
     const char *text = getenv("TZ");
     text = text != NULL ? text : "";
     if (strncmp(text, known, sizeof known - 1) == 0)
@@ -159,6 +163,7 @@ static int is_summer(time_t at, int local)
 // What holds at a time, which may be given as the local clock has it; and how far the other one is ahead.
 void __secs_to_zone(long long at, int local, int *summer, int *ahead, long *other, const char **name)
 {
+    LOCKED(zone);
     faasm_look_at_zone();
     *summer = is_summer(at, local);
     *ahead = times[*summer].ahead;

@@ -5,30 +5,17 @@
 #include <semaphore.h>
 #include <stdlib.h>
 #include <time.h>
-#include <unistd.h>
 
 #undef pthread_equal
 
 #define KEYS 128
-#define LOCKED(mutex) (mutex)->__u.__i[0]
-#define RECURSIVE(mutex) (mutex)->__u.__i[1]
+#define LOCKED(mutex) (mutex)->__u.__i[1]
+#define RECURSIVE(mutex) (mutex)->__u.__i[0]
 
 static struct {
     int used;
     const void *value;
 } keys[KEYS];
-
-// Programs tend to print the error as a number, or not to look at it.
-int pthread_create(pthread_t *__restrict thread, const pthread_attr_t *__restrict attributes,
-                   void *(*run)(void *), void *__restrict argument)
-{
-    static const char text[] = "pthread_create: no thread is made: a program has one here, and can have more ranks\n";
-    static int told;
-    (void)thread, (void)attributes, (void)run, (void)argument;
-    if (!told)
-        told = write(STDERR_FILENO, text, sizeof text - 1) > 0;
-    return EAGAIN;
-}
 
 int pthread_join(pthread_t thread, void **result)
 {

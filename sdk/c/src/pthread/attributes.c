@@ -1,0 +1,128 @@
+// The attributes of threads. Those for the scheduler are kept and change nothing: the node decides who runs.
+#define _GNU_SOURCE
+#include <string.h>
+
+#include "thread.h"
+
+// A stack counts towards the memory of a function whether it is used or not. So many threads get one as large as the
+// first thread's; up to so many, a quarter of that; the others a sixteenth.
+#define WITH_WHOLE_STACK 32
+#define WITH_QUARTER_STACK 128
+
+#define OF(attributes) ((struct Attributes *)(uintptr_t)(attributes))
+
+extern char __stack_low, __stack_high;
+
+static atomic_size_t chosen_default;
+
+size_t __faasm_default_stack(void)
+{
+    const size_t whole = (size_t)(&__stack_high - &__stack_low);
+    if (chosen_default != 0)
+        return chosen_default;
+    return __faasm_threads <= WITH_WHOLE_STACK ? whole : __faasm_threads <= WITH_QUARTER_STACK ? whole / 4 : whole / 16;
+}
+
+int pthread_attr_init(pthread_attr_t *attributes)
+{
+    memset(attributes, 0, sizeof *attributes);
+    return 0;
+}
+
+int pthread_attr_destroy(pthread_attr_t *attributes)
+{
+    (void)attributes;
+    return 0;
+}
+
+#define ATTRIBUTE(name, type, field, is_valid)                                                    \
+    int pthread_attr_set##name(pthread_attr_t *attributes, type value)                            \
+    {                                                                                             \
+        if (!(is_valid))                                                                          \
+            return EINVAL;                                                                        \
+        OF(attributes)->field = value;                                                            \
+        return 0;                                                                                 \
+    }                                                                                             \
+    int pthread_attr_get##name(const pthread_attr_t *attributes, type *value)                     \
+    {                                                                                             \
+        *value = OF(attributes)->field;                                                           \
+        return 0;                                                                                 \
+    }
+ATTRIBUTE(detachstate, int, is_detached, value == PTHREAD_CREATE_JOINABLE || value == PTHREAD_CREATE_DETACHED)
+ATTRIBUTE(guardsize, size_t, guard_size, 1)
+ATTRIBUTE(inheritsched, int, inherits, value == PTHREAD_INHERIT_SCHED || value == PTHREAD_EXPLICIT_SCHED)
+ATTRIBUTE(schedpolicy, int, policy, value >= SCHED_OTHER && value <= SCHED_BATCH)
+
+int pthread_attr_setstacksize(pthread_attr_t *attributes, size_t size)
+{
+    return pthread_attr_setstack(attributes, OF(attributes)->stack, size);
+}
+
+int pthread_attr_getstacksize(const pthread_attr_t *__restrict attributes, size_t *__restrict size)
+{
+    *size = OF(attributes)->stack_size != 0 ? OF(attributes)->stack_size : __faasm_default_stack();
+    return 0;
+}
+
+int pthread_attr_setstack(pthread_attr_t *attributes, void *stack, size_t size)
+{
+    if (size < PTHREAD_STACK_MIN)
+        return EINVAL;
+    OF(attributes)->stack = stack;
+    OF(attributes)->stack_size = size;
+    return 0;
+}
+
+int pthread_attr_getstack(const pthread_attr_t *__restrict attributes, void **__restrict stack,
+                          size_t *__restrict size)
+{
+    *stack = OF(attributes)->stack;
+    return pthread_attr_getstacksize(attributes, size);
+}
+
+int pthread_attr_setscope(pthread_attr_t *attributes, int scope)
+{
+    (void)attributes;
+    return scope == PTHREAD_SCOPE_SYSTEM ? 0 : scope == PTHREAD_SCOPE_PROCESS ? ENOTSUP : EINVAL;
+}
+
+int pthread_attr_getscope(const pthread_attr_t *__restrict attributes, int *__restrict scope)
+{
+    (void)attributes;
+    *scope = PTHREAD_SCOPE_SYSTEM;
+    return 0;
+}
+
+int pthread_attr_setschedparam(pthread_attr_t *__restrict attributes, const struct sched_param *__restrict how)
+{
+    OF(attributes)->priority = how->sched_priority;
+    return 0;
+}
+
+int pthread_attr_getschedparam(const pthread_attr_t *__restrict attributes, struct sched_param *__restrict how)
+{
+    *how = (struct sched_param){.sched_priority = OF(attributes)->priority};
+    return 0;
+}
+
+int pthread_getattr_np(pthread_t thread, pthread_attr_t *attributes)
+{
+    *OF(attributes) = (struct Attributes){.stack = thread->stack_bottom,
+                                          .stack_size = (size_t)(thread->stack_top - thread->stack_bottom),
+                                          .is_detached = (thread->state & DETACHED) != 0};
+    return 0;
+}
+
+int pthread_getattr_default_np(pthread_attr_t *attributes)
+{
+    *OF(attributes) = (struct Attributes){.stack_size = __faasm_default_stack()};
+    return 0;
+}
+
+int pthread_setattr_default_np(const pthread_attr_t *attributes)
+{
+    if (OF(attributes)->stack != NULL)
+        return EINVAL;
+    chosen_default = OF(attributes)->stack_size;
+    return 0;
+}

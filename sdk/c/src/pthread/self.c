@@ -1,0 +1,103 @@
+// What a thread has of its own: its identity, its stack, its handlers for a cancel, and its name.
+#define _GNU_SOURCE
+#include <string.h>
+#include <unistd.h>
+
+#include "thread.h"
+
+#undef pthread_equal
+
+// Where the linker has put the first thread's stack.
+extern char __stack_low, __stack_high;
+
+static struct __pthread first = {.stack_top = &__stack_high, .stack_bottom = &__stack_low, .id = 1, .name = "main"};
+_Thread_local pthread_t __faasm_self = &first;
+atomic_int __faasm_threads = 1;
+
+pthread_t pthread_self(void) { return __faasm_self; }
+
+int pthread_equal(pthread_t one, pthread_t other) { return one == other; }
+
+pid_t gettid(void) { return getpid() + __faasm_self->id - 1; }
+
+// No memory can be kept from a thread that overflows its stack, as it is from the first one. So this looks at where
+// the thread is now, and whether the lowest bytes of its stack are still the zeros that they were.
+void __faasm_check_stack(void)
+{
+    const pthread_t self = __faasm_self;
+    if (self == &first)
+        return;
+    uint64_t lowest[STACK_MARK / sizeof(uint64_t)], written = 0;
+    memcpy(lowest, self->stack_bottom, sizeof lowest);
+    for (size_t at = 0; at < sizeof lowest / sizeof *lowest; at++)
+        written |= lowest[at];
+    const char *const here = __builtin_frame_address(0);
+    if (written == 0 && here > self->stack_bottom && here <= self->stack_top)
+        return;
+    static const char text[] = "a thread has overflowed its stack: give it a larger one, by pthread_attr_setstacksize, "
+                               "OMP_STACKSIZE or -Wl,-z,stack-size=BYTES\n";
+    write(STDERR_FILENO, text, sizeof text - 1);
+    __builtin_trap();
+}
+
+void _pthread_cleanup_push(struct __ptcb *cleanup, void (*run)(void *), void *argument)
+{
+    *cleanup = (struct __ptcb){run, argument, __faasm_self->cleanups};
+    __faasm_self->cleanups = cleanup;
+}
+
+void _pthread_cleanup_pop(struct __ptcb *cleanup, int now)
+{
+    __faasm_self->cleanups = cleanup->__next;
+    if (now)
+        cleanup->__f(cleanup->__x);
+}
+
+int pthread_cancel(pthread_t thread)
+{
+    thread->is_cancelled = 1;
+    if (thread != __faasm_self)
+        __faasm_interrupt(thread);
+    else if (thread->cancel_type == PTHREAD_CANCEL_ASYNCHRONOUS)
+        pthread_testcancel();
+    return 0;
+}
+
+void pthread_testcancel(void)
+{
+    if (__faasm_self->is_cancelled && __faasm_self->cancel_state == PTHREAD_CANCEL_ENABLE)
+        pthread_exit(PTHREAD_CANCELED);
+}
+
+// Both settings are 0 or 1.
+static int change(int *setting, int value, int *old)
+{
+    if (value != 0 && value != 1)
+        return EINVAL;
+    if (old != NULL)
+        *old = *setting;
+    *setting = value;
+    if (__faasm_self->cancel_type == PTHREAD_CANCEL_ASYNCHRONOUS)
+        pthread_testcancel();
+    return 0;
+}
+
+int pthread_setcancelstate(int state, int *old) { return change(&__faasm_self->cancel_state, state, old); }
+
+int pthread_setcanceltype(int type, int *old) { return change(&__faasm_self->cancel_type, type, old); }
+
+int pthread_setname_np(pthread_t thread, const char *name)
+{
+    if (strlen(name) >= NAME_BYTES)
+        return ERANGE;
+    strcpy(thread->name, name);
+    return 0;
+}
+
+int pthread_getname_np(pthread_t thread, char *name, size_t size)
+{
+    if (strlen(thread->name) >= size)
+        return ERANGE;
+    strcpy(name, thread->name);
+    return 0;
+}

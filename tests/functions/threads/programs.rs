@@ -1,0 +1,205 @@
+//! Programs that the SDK builds with threads: its pthreads, its libc, its C++ library, and what the options of
+//! makefiles come to.
+
+use std::path::Path;
+use std::process::{Command, Output};
+
+use bytes::Bytes;
+use tempfile::TempDir;
+use wasmparser::{Parser, Payload, TypeRef};
+
+use crate::ranks::Ranks;
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+
+/// Has a variable for each thread, which an object that is compiled without threads lacks.
+const PART: &str = "_Thread_local int own;\nint count(void) { return ++own; }\n";
+const MAIN: &str = "#include <pthread.h>\n#include <stdio.h>\nint count(void);\n\
+    static void *run(void *unused) { count(); return unused; }\n\
+    int main(void) { pthread_t thread;\n\
+    if (pthread_create(&thread, 0, run, 0) && pthread_create(&thread, 0, run, 0))\n\
+    return puts(\"one thread\") < 0;\n\
+    pthread_join(thread, 0); printf(\"counted %d\", count()); }\n";
+
+/// A folder in which programs are built and run.
+struct Project {
+    folder: TempDir,
+    node: Ranks,
+}
+
+impl Project {
+    /// None if the toolchain has no threads.
+    fn with_threads() -> Option<Self> {
+        let project = Self::new();
+        let toolchain = project.try_cc("--print-toolchain", &[]).stdout;
+        String::from_utf8_lossy(&toolchain).contains("and threads").then_some(project)
+    }
+
+    fn new() -> Self {
+        let project = Self { folder: tempfile::tempdir().unwrap(), node: Ranks::new() };
+        // Objects are known by their bytes: these are of no other test.
+        let name = project.folder.path().display();
+        project.write("part.c", &format!("{PART}const char folder[] = \"{name}\";\n"));
+        project.write("main.c", MAIN);
+        project
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        std::fs::write(self.folder.path().join(name), text).unwrap();
+    }
+
+    fn try_cc(&self, options: &str, environment: &[(&str, &str)]) -> Output {
+        let guests = format!("{ROOT}/tests/guests/threads/");
+        Command::new(Path::new(ROOT).join("sdk/c/faasm-cc"))
+            .current_dir(self.folder.path())
+            .envs(environment.iter().copied())
+            .args(options.split(' ').map(|option| option.replace("guests/", &guests)))
+            .output()
+            .unwrap()
+    }
+
+    /// What the compiler says; it must succeed.
+    #[track_caller]
+    fn cc(&self, options: &str) -> String {
+        let output = self.try_cc(options, &[]);
+        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(output.status.success(), "{options}: {said}");
+        said
+    }
+
+    fn module(&self) -> Bytes {
+        std::fs::read(self.folder.path().join("a.out")).unwrap().into()
+    }
+
+    fn shares_memory(&self) -> bool {
+        Parser::new(0).parse_all(&self.module()).any(|payload| match payload.unwrap() {
+            Payload::ImportSection(section) => section
+                .into_imports()
+                .any(|import| matches!(import.unwrap().ty, TypeRef::Memory(it) if it.shared)),
+            _ => false,
+        })
+    }
+
+    /// Whether the program ends well, and its log.
+    fn run(&self, args: &[&str]) -> (bool, String) {
+        let outcome = self.node.run_module("a.out", &self.module(), 1, args).remove(0);
+        (outcome.result == Ok(0), String::from_utf8_lossy(&outcome.log).into_owned())
+    }
+
+    #[track_caller]
+    fn prints(&self, text: &str) {
+        let (ends_well, log) = self.run(&[]);
+        assert!(ends_well && log.contains(text), "{log}");
+    }
+
+    #[track_caller]
+    fn passes(&self, guest: &str) {
+        self.cc(&format!("-pthread -Wall -Wextra -Werror guests/{guest}"));
+        self.prints("passed");
+    }
+
+    #[track_caller]
+    fn fails(&self, argument: &str, text: &str) {
+        let (ends_well, log) = self.run(&[argument]);
+        assert!(!ends_well && log.contains(text), "{log}");
+    }
+}
+
+#[test]
+fn locks_conditions_and_barriers_hold_under_stress() {
+    let Some(project) = Project::with_threads() else { return };
+    project.passes("pthread_locks.c");
+}
+
+#[test]
+fn threads_end_in_all_ways_and_one_that_overflows_its_stack_is_named() {
+    let Some(project) = Project::with_threads() else { return };
+    project.passes("pthread_life.c");
+    project.fails("overflow", "a thread has overflowed its stack");
+}
+
+#[test]
+fn threads_share_the_heap_streams_and_mappings() {
+    let Some(project) = Project::with_threads() else { return };
+    project.passes("pthread_libc.c");
+}
+
+#[test]
+fn the_cplusplus_library_has_threads_and_each_has_its_exceptions() {
+    let Some(project) = Project::with_threads() else { return };
+    project.passes("cxx_threads.cpp -std=c++20");
+    project.fails("throw", "what():  out of a thread");
+}
+
+#[test]
+fn the_option_for_threads_may_be_given_only_to_compile_or_only_to_link() {
+    let Some(project) = Project::with_threads() else { return };
+    project.cc("-pthread -c main.c part.c");
+    assert_eq!(project.cc("main.o part.o"), "");
+    project.prints("counted 1");
+
+    project.cc("-c main.c part.c");
+    let mut archive = Command::new("ar");
+    archive.current_dir(project.folder.path()).args(["rcs", "libpart.a", "part.o"]);
+    assert!(archive.status().unwrap().success());
+    let said = project.cc("main.o -L. -lpart -lpthread");
+    assert!(said.contains("libpart.a(part.o) is compiled again"), "{said}");
+    project.prints("counted 1");
+    assert_eq!(project.cc("main.o part.o -pthread"), "", "it is compiled again only once");
+    project.prints("counted 1");
+}
+
+#[test]
+fn an_object_whose_source_has_changed_is_not_compiled_again() {
+    let Some(project) = Project::with_threads() else { return };
+    project.cc("-c part.c");
+    project.cc("-pthread -c main.c");
+    project.write("part.c", "int count(void) { return 77; }\n");
+    let refused = project.try_cc("main.o part.o", &[]);
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success(), "{said}");
+    assert!(said.contains("part.o was compiled without -pthread"), "{said}");
+
+    let said = project.cc("main.c part.o -lpthread");
+    assert!(said.contains("will have one thread: part.o was compiled without"), "{said}");
+    project.prints("one thread");
+}
+
+#[test]
+fn a_program_that_makes_no_thread_or_asks_for_none_has_one() {
+    let project = Project::new();
+    project.write("idle.c", "int main(void) { return 0; }\n");
+    assert_eq!(project.cc("idle.c -lpthread"), "");
+    assert!(!project.shares_memory());
+
+    project.cc("main.c part.c");
+    let (_, log) = project.run(&[]);
+    assert_eq!(log.matches("link it with -pthread").count(), 1, "{log}");
+    assert!(log.contains("one thread") && !project.shares_memory(), "{log}");
+}
+
+#[test]
+fn a_toolchain_without_threads_warns_and_builds_for_one() {
+    let project = Project::new();
+    let built = project.try_cc("-pthread -fopenmp main.c part.c", &[("FAASM_TOOLCHAIN", "debian")]);
+    let said = String::from_utf8_lossy(&built.stderr);
+    assert!(built.status.success() && said.contains("has no libc for threads"), "{said}");
+    project.prints("one thread");
+}
+
+#[test]
+fn a_program_that_loads_libraries_does_without_the_threads_of_openmp() {
+    let Some(project) = Project::with_threads() else { return };
+    project.write(
+        "loads.c",
+        "#include <dlfcn.h>\n#include <stdio.h>\nint main(void) { int count = 0;\n\
+         #pragma omp parallel num_threads(2) reduction(+ : count)\ncount++;\n\
+         printf(\"%d and %d\", count, dlopen(0, RTLD_NOW) != 0); }\n",
+    );
+    project.cc("-fopenmp -c loads.c");
+    let said = project.cc("-fopenmp loads.o -ldl");
+    assert!(said.contains("since it refers to dlopen"), "{said}");
+    project.prints("1 and 1");
+    assert!(project.try_cc("loads.o", &[("FAASM_THREADS", "yes")]).status.success());
+    assert!(project.shares_memory());
+}
