@@ -45,7 +45,7 @@ set_openmp_flags() {
 # As wasi-threads has it. How far the memory may grow the node decides.
 add_thread_link_flags() {
     link_flags+=("-L$threaded_library" "-Wl,--import-memory,--export-memory,--shared-memory"
-        "-Wl,--max-memory=$((1 << 32)),--wrap=sysconf" "-fuse-ld=$sdk/openmp-ld")
+        "-Wl,--max-memory=$((1 << 32)),--undefined=sysconf,--wrap=sysconf" "-fuse-ld=$sdk/openmp-ld")
     export FAASM_OPENMP_CC=$cc
 }
 
