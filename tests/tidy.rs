@@ -159,6 +159,7 @@ const UNSAFE: &[&str] = &[
     "src/net/port/steering.rs",
     "src/instance/host/guest.rs",
     "src/instance/host/heap.rs",
+    "src/instance/threads/futex.rs",
 ];
 
 /// Files whose threads, all their own, sleep: the epoch ticker, the driver of the shards while inputs

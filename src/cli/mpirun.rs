@@ -19,12 +19,14 @@ use super::live::LiveFolder;
 use super::progress::Progress;
 use super::stdin::JobInput;
 use super::stopped::{self, Stopped};
+use super::upload::flags::thread_count;
 use super::{GlobalArgs, bundle, late, left, out, program};
 use crate::api::calls::{CallView, ErrorView};
 use crate::api::query::encode;
 use crate::calls::MAX_DEADLINE;
 use crate::id::FunctionKey;
 use crate::jobs::{HostSpec, RankMapping};
+use crate::wire::function::FunctionSettings;
 
 /// Arguments of `faasm mpirun`.
 #[derive(Debug, Args)]
@@ -75,6 +77,9 @@ pub struct MpirunArgs {
     /// one. Any number.
     #[arg(short = 'x', value_name = "NAME[=VALUE]")]
     environment: Vec<String>,
+    /// How many threads each rank may run at once; without this its share of its node's cores.
+    #[arg(long, value_name = "N", value_parser = thread_count())]
+    threads: Option<u32>,
     /// Where to put the files that the ranks wrote.
     #[arg(long, value_name = "FOLDER")]
     save: Option<PathBuf>,
@@ -114,6 +119,13 @@ impl MpirunArgs {
             return None;
         }
         Some([before, options, std::slice::from_ref(program), own].concat())
+    }
+
+    /// What the job says to the environment of its ranks.
+    fn variables(&self) -> Vec<String> {
+        let name = FunctionSettings::THREADS_VARIABLE;
+        let threads = self.threads.map(|threads| format!("{name}={threads}"));
+        self.environment.iter().cloned().chain(threads).collect()
     }
 
     /// How long the job may take.
@@ -156,7 +168,7 @@ pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> Result<u8, CliError> {
     let comes_back = args.in_place || args.save.is_some();
     let paths = GivenPaths { named: &args.files, is_all: args.folder, comes_back };
     let packing = Progress::step("collecting the files of the job");
-    let input = bundle::input(&args.environment, (&paths, &mut folder), stdin.begun)?;
+    let input = bundle::input(&args.variables(), (&paths, &mut folder), stdin.begun)?;
     drop(packing);
     let path = path(&function, (args, &hosts), (given, stdin.rest.is_some()));
     let within = args.limit() + MARGIN;

@@ -68,6 +68,7 @@ pub async fn put(
     let (limits, options) = upload::parse(head.uri.query())?;
     let mut settings = upload::settings(&head.headers)?;
     settings.stdout_is_output |= upload::wants_stdout(head.uri.query())?;
+    settings.threads = upload::threads(head.uri.query())?.unwrap_or(settings.threads);
     let handles = &gateway.handles;
     let allowed =
         || handles.functions.network_rules(&handles.calls.node.registry.network(&key.user));

@@ -25,12 +25,14 @@ const OUTPUT: RangeInclusive<u64> = 0..=(1 << 30);
 const LOG: RangeInclusive<u64> = 0..=(64 << 20);
 /// Instances of one function on one node.
 const INSTANCES: RangeInclusive<u64> = 1..=100_000;
+/// Threads of one call that run at once.
+const THREADS: RangeInclusive<u64> = 1..=FunctionSettings::MAX_THREADS as u64;
 /// Attempts after the first: a call that kills its nodes must end.
 const RETRIES: RangeInclusive<u64> = 0..=100;
 /// Most nodes a function can be pinned to.
 const MAX_PINS: usize = 64;
 
-const ALLOWED: &str = "memory, run_time, output, log, instances, policy, retries, pin";
+const ALLOWED: &str = "memory, run_time, output, log, instances, threads, policy, retries, pin";
 
 /// Reads the limits and the placement of an upload. What is not named has its default.
 pub fn parse(query: Option<&str>) -> Result<(FunctionLimits, UploadOptions), ApiError> {
@@ -46,6 +48,8 @@ pub fn parse(query: Option<&str>) -> Result<(FunctionLimits, UploadOptions), Api
             "log" => limits.log = size(&name, &value, &LOG)?,
             "run_time" => limits.run_ms = run_time(&value)?,
             "instances" => limits.instances = count(&name, &value, &INSTANCES)?,
+            // It is one of the settings.
+            "threads" => {}
             "retries" => options.retries = count(&name, &value, &RETRIES)?,
             "policy" => options.policy = policy(&value)?,
             "pin" => options.pin = pins(&name, &value)?,
@@ -142,6 +146,12 @@ pub fn unfit(why: UnfitModule) -> ApiError {
 pub fn wants_stdout(query: Option<&str>) -> Result<bool, ApiError> {
     let parameters = query::parse(query)?;
     Ok(parameters.iter().any(|(name, value)| name == "output" && value.split(',').any(is_stdout)))
+}
+
+/// What the query says of `threads`.
+pub fn threads(query: Option<&str>) -> Result<Option<u32>, ApiError> {
+    let given = query::parse(query)?.into_iter().rfind(|(name, _)| name == "threads");
+    given.map(|(name, value)| count(&name, &value, &THREADS)).transpose()
 }
 
 fn is_stdout(value: &str) -> bool {

@@ -20,6 +20,11 @@ pub enum GuestStop {
     Fail(#[from] CallError),
 }
 
+/// What a thread ends with that leaves its call to go on.
+#[derive(Debug, thiserror::Error)]
+#[error("the thread ended")]
+pub struct ThreadExit;
+
 /// The result of a call that ended with this code: its own within 0 to 255.
 pub fn exit(code: i32) -> Result<u8, CallError> {
     u8::try_from(code).map_err(|_| {

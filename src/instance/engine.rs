@@ -103,10 +103,20 @@ pub fn build(kind: PoolKind, instances: usize) -> wasmtime::Result<Engine> {
         PoolKind::Cold => pool.table_keep_resident(KEEP_TABLE),
     };
 
+    Engine::new(config().allocation_strategy(InstanceAllocationStrategy::Pooling(pool)))
+}
+
+/// Builds the engine of modules with threads. It has no pool: a shared memory cannot be in one, and threads are to
+/// take nothing that instances need.
+pub fn build_for_threads() -> wasmtime::Result<Engine> {
+    Engine::new(config().shared_memory(true))
+}
+
+/// What all engines have in common, so that they take the same code.
+fn config() -> Config {
     let stack = usize::try_from(FunctionLimits::MAX_STACK).unwrap_or(usize::MAX);
     let mut config = Config::new();
     config
-        .allocation_strategy(InstanceAllocationStrategy::Pooling(pool))
         // The engine has one value for all: a function's smaller `stack` limit is not enforced.
         .max_wasm_stack(stack)
         .async_stack_size(stack + STACK_MARGIN)
@@ -116,16 +126,16 @@ pub fn build(kind: PoolKind, instances: usize) -> wasmtime::Result<Engine> {
         .memory_may_move(false)
         .cranelift_opt_level(OptLevel::Speed)
         // Atomic instructions on a memory of its own are sound, and guests need them for regions
-        // that others map too. Shared memories stay refused: they would not be pooled.
+        // that others map too.
         .wasm_threads(true)
         .wasm_exceptions(true)
         .wasm_simd(true)
         .wasm_bulk_memory(true);
-    Engine::new(&config)
+    config
 }
 
 /// How modules are changed before they are compiled. Raised with that, it keeps code of older nodes from being used.
-const CHANGES: u32 = 2;
+const CHANGES: u32 = 3;
 
 /// Names the code that this engine makes and takes: equal on nodes of the same build and CPU.
 pub fn fingerprint(engine: &Engine) -> u64 {
@@ -161,6 +171,7 @@ mod tests {
         let of = |kind, instances| fingerprint(&build(kind, instances).unwrap());
         assert_eq!(of(PoolKind::Cold, 1), of(PoolKind::Cold, 2));
         assert_eq!(of(PoolKind::Cold, 1), of(PoolKind::Warm, 1));
+        assert_eq!(of(PoolKind::Cold, 1), fingerprint(&build_for_threads().unwrap()));
     }
 
     /// Only what is given back to the kernel is sure to be gone, or what was written over.

@@ -214,7 +214,7 @@ pub struct CallControl {
 }
 
 /// Nanoseconds since some moment in this process; never 0.
-fn ticks() -> u64 {
+pub(super) fn ticks() -> u64 {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     u64::try_from(START.elapsed().as_nanos()).unwrap_or(u64::MAX).saturating_add(1)
 }
@@ -274,12 +274,17 @@ impl CallControl {
 
     /// Counts what it does as time that it ran.
     pub fn runs<T>(&self, poll: impl FnOnce() -> T) -> T {
-        self.polled_at.store(ticks(), Ordering::Relaxed);
+        let began = ticks();
+        self.polled_at.store(began, Ordering::Relaxed);
         let done = poll();
-        let ran = self.ran();
         self.polled_at.store(0, Ordering::Relaxed);
-        self.ran_ns.store(u64::try_from(ran.as_nanos()).unwrap_or(u64::MAX), Ordering::Relaxed);
+        self.add_ran(ticks().saturating_sub(began));
         done
+    }
+
+    /// Counts nanoseconds that it ran, or one of its threads.
+    pub(super) fn add_ran(&self, ns: u64) {
+        self.ran_ns.fetch_add(ns, Ordering::Relaxed);
     }
 
     /// How long it ran, without its waits.

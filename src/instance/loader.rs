@@ -20,8 +20,9 @@ use super::cache::SizedCache;
 use super::deserialize::TrustedArtifact;
 use super::libraries::{self, LibraryNeeds};
 use super::metrics::FunctionMetrics;
-use super::module::{ReadyModule, WarmModule};
+use super::module::{ReadyModule, WarmModule, shared_memory};
 use super::state::InstanceState;
+use super::threads::rewrite;
 use super::{ModuleError, ModuleSource, bridges, engine, warmth};
 use crate::id::BlobHash;
 use crate::wire::module::{MAX_MODULE, UnfitModule};
@@ -53,6 +54,7 @@ pub struct ModuleLoader {
     warm: Option<WarmPool>,
     fingerprint: u64,
     linker: Linker<InstanceState>,
+    threaded: Linker<InstanceState>,
     cache: SizedCache<ReadyModule>,
     artifacts: ArtifactFolder,
     /// Artifacts that this process compiled, by module: they are trusted.
@@ -72,6 +74,8 @@ pub struct ModuleLoaderSetup {
     pub engine: Engine,
     /// The host interface.
     pub linker: Linker<InstanceState>,
+    /// The same for modules with threads, in their engine.
+    pub threaded: Linker<InstanceState>,
     /// The warm pool, if there is one.
     pub warm: Option<WarmPool>,
     /// Where artifacts are kept.
@@ -98,6 +102,7 @@ impl ModuleLoader {
             engine: setup.engine,
             warm: setup.warm,
             linker: setup.linker,
+            threaded: setup.threaded,
             cache: SizedCache::new(setup.cache),
             own: Mutex::default(),
             flights: Mutex::default(),
@@ -254,9 +259,13 @@ impl ModuleLoader {
 
     /// The module, ready for the pools in which it may run.
     fn ready_from(&self, module: &Module, artifact: &TrustedArtifact) -> LoadedModule {
+        let invalid = |error: wasmtime::Error| ModuleError::Invalid(format!("{error:#}"));
+        if shared_memory(module).is_some() {
+            let module = artifact.load(self.threaded.engine()).map_err(invalid)?;
+            return ReadyModule::new(&self.threaded, &module).map(Arc::new);
+        }
         let mut ready = ReadyModule::new(&self.linker, module)?;
         if let Some(pool) = self.warm.as_ref().filter(|_| artifact.stays_clean()) {
-            let invalid = |error: wasmtime::Error| ModuleError::Invalid(format!("{error:#}"));
             let module = artifact.load(&pool.engine).map_err(invalid)?;
             let module = Arc::new(ReadyModule::new(&pool.linker, &module)?.cleaned());
             ready.size += module.size;
@@ -278,6 +287,8 @@ impl ModuleLoader {
         let is_library = LibraryNeeds::of(bytes).is_ok();
         let changed = if is_library { libraries::bound(bytes) } else { bridges::bridged(bytes) };
         let bytes = changed.as_deref().unwrap_or(bytes);
+        let threaded = rewrite::for_threads(bytes).map_err(invalid)?;
+        let bytes = threaded.as_deref().unwrap_or(bytes);
         let module = Module::from_binary(&self.engine, bytes).map_err(invalid)?;
         let stays_clean = !is_library && warmth::stays_clean(bytes);
         let trusted = TrustedArtifact::of(&module, stays_clean).map_err(invalid)?;

@@ -13,6 +13,8 @@
 //! | `warmth` | which programs run in the warm pool, whose free slots keep pages |
 //! | `loader`, `cache`, `artifact` | where a compiled module comes from |
 //! | `turns`, `count` | when a guest that computes gives way to others |
+//! | `state`, `resources` | what the host knows of an instance, and what belongs to its call |
+//! | `threads` | how the threads of a call run and end |
 //! | `ending`, `left` | what the call's result is, and what it leaves |
 //! | `files` | the files that an instance sees |
 //! | `guest_clock` | what time functions read |
@@ -44,11 +46,13 @@ mod module;
 pub mod network;
 pub mod quota;
 pub mod ranks;
+mod resources;
 mod runner;
 mod setup;
 mod state;
 #[cfg(test)]
 mod tests;
+mod threads;
 mod turns;
 pub mod values;
 pub mod views;
@@ -61,9 +65,11 @@ pub use ending::GuestStop;
 pub use job::{
     CallControl, CallDescription, CallHost, ChainTarget, EndReason, FunctionJob, JobOutcome,
 };
-pub use ranks::{RankNews, RankSpace};
+pub use ranks::{RankNews, RankSpace, SeatedRank};
+pub use resources::CallResources;
 pub use setup::{FunctionSetup, FunctionStartError, machine_memory};
 pub use state::{InstanceState, VARIABLE};
+pub use threads::GuestThread;
 pub(crate) use turns::yield_now;
 pub use values::{StateHost, StateSpace};
 

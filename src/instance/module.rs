@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use wasmtime::{ExternType, InstancePre, Linker, Module, ModuleExport};
+use wasmtime::{ExternType, InstancePre, Linker, MemoryType, Module, ModuleExport};
 
 use super::ModuleError;
 use super::ending::unknown_import;
@@ -28,6 +28,8 @@ pub struct ModuleExports {
     pub table: Option<ModuleExport>,
     /// The memory.
     pub memory: Option<ModuleExport>,
+    /// `wasi_thread_start`: where threads begin.
+    pub thread_start: Option<ModuleExport>,
     /// `fflush`.
     pub flush: Option<ModuleExport>,
     /// `_faasm_begins_in_pwd`: its libc begins in the working directory, and so names whole paths.
@@ -42,10 +44,20 @@ pub struct WarmModule {
     pub free: Arc<Semaphore>,
 }
 
+/// What a module's imports are.
+pub enum ModuleImports {
+    /// The same for all its instances.
+    Plain(InstancePre<InstanceState>),
+    /// These functions, and a shared memory of this type for each call.
+    Threaded(Box<Linker<InstanceState>>, MemoryType),
+    /// No instance can be made, for this reason.
+    Unknown(CallError),
+}
+
 /// A module that can be instantiated.
 pub struct ReadyModule {
-    /// Module and imports; or why no instance can be made.
-    pub pre: Result<InstancePre<InstanceState>, CallError>,
+    /// Its imports.
+    pub imports: ModuleImports,
     /// The module itself.
     pub module: Module,
     /// What it exports.
@@ -66,12 +78,14 @@ impl ReadyModule {
         let range = module.image_range();
         let size = (range.end as usize).saturating_sub(range.start as usize);
         let exports = ModuleExports::of(module);
-        let pre = match unknown_value(module) {
-            Some(error) => Err(error),
-            None => Ok(resolve(linker, module)?),
+        let imports = match unknown_value(module) {
+            Some(error) => ModuleImports::Unknown(error),
+            None => resolve(linker, module).map_err(|error| {
+                ModuleError::Invalid(format!("its imports do not fit: {error:#}"))
+            })?,
         };
         let (first, warm, used) = (None, None, AtomicU64::new(0));
-        Ok(Self { pre, module: module.clone(), exports, first, warm, size, used })
+        Ok(Self { imports, module: module.clone(), exports, first, warm, size, used })
     }
 
     /// The same for the warm pool, whose instances clean their memory.
@@ -107,23 +121,28 @@ impl ReadyModule {
     }
 }
 
-fn resolve(
-    linker: &Linker<InstanceState>,
-    module: &Module,
-) -> Result<InstancePre<InstanceState>, ModuleError> {
-    let mut linker = linker.clone();
-    linker
-        .define_unknown_imports_as_traps(module)
-        .and_then(|()| linker.instantiate_pre(module))
-        .map_err(|error| ModuleError::Invalid(format!("its imports do not fit: {error:#}")))
+/// The type of the memory that its threads share, if it has threads.
+pub fn shared_memory(module: &Module) -> Option<MemoryType> {
+    module.imports().find_map(|import| import.ty().memory().filter(|it| it.is_shared()).cloned())
 }
 
-/// The first import that is no function: the host offers none such.
+fn resolve(linker: &Linker<InstanceState>, module: &Module) -> wasmtime::Result<ModuleImports> {
+    let mut linker = linker.clone();
+    linker.define_unknown_imports_as_traps(module)?;
+    Ok(match shared_memory(module) {
+        Some(memory) => ModuleImports::Threaded(Box::new(linker), memory),
+        None => ModuleImports::Plain(linker.instantiate_pre(module)?),
+    })
+}
+
+/// The first import that is neither a function nor a shared memory: the host offers none such.
 fn unknown_value(module: &Module) -> Option<CallError> {
-    module
-        .imports()
-        .find(|import| !matches!(import.ty(), ExternType::Func(_)))
-        .map(|import| unknown_import(import.module(), import.name()))
+    let is_offered = |of: ExternType| match of {
+        ExternType::Memory(memory) => memory.is_shared(),
+        other => other.func().is_some(),
+    };
+    let unknown = module.imports().find(|import| !is_offered(import.ty()))?;
+    Some(unknown_import(unknown.module(), unknown.name()))
 }
 
 impl ModuleExports {
@@ -149,6 +168,7 @@ impl ModuleExports {
             main: function("main").or_else(|| function("__main_void")),
             table,
             memory,
+            thread_start: function("wasi_thread_start"),
             flush: function("fflush"),
             names_whole_paths: module.get_export("_faasm_begins_in_pwd").is_some(),
         }

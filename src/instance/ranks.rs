@@ -37,6 +37,21 @@ pub trait RankSpace: Send + Sync {
     }
 }
 
+/// What [`RankSpace::seat`] gives.
+pub struct SeatedRank {
+    /// The rank, for the part that serves its calls.
+    pub rank: Box<dyn Any + Send + Sync>,
+    /// How many ranks of its job share this node, itself among them.
+    pub ranks_here: u32,
+}
+
+impl SeatedRank {
+    /// Both of these; a seat of another kind is a rank that has its node to itself.
+    pub(super) fn apart(seat: Box<dyn Any + Send + Sync>) -> (Box<dyn Any + Send + Sync>, u32) {
+        seat.downcast::<Self>().map_or_else(|rank| (rank, 1), |seat| (seat.rank, seat.ranks_here))
+    }
+}
+
 /// What a rank tells of itself, for its job to know how it left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RankNews {

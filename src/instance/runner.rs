@@ -15,9 +15,10 @@ use super::job::{CallControl, FunctionJob, JobOutcome};
 use super::left::LeftByInstance;
 use super::loader::ModuleLoader;
 use super::metrics::FunctionMetrics;
-use super::module::ReadyModule;
+use super::module::{ModuleImports, ReadyModule};
 use super::network::NodeNetwork;
 use super::state::InstanceState;
+use super::threads::ThreadedInstance;
 use super::turns::LongCallTurns;
 use super::wasm_instance::WasmInstance;
 use crate::budget::ByteBudget;
@@ -59,15 +60,16 @@ impl InstanceRunner {
     pub async fn run(&self, task: JobTask) {
         let JobTask { mut job, delivery } = task;
         let control = job.control.clone();
-        let mut cell = None;
+        let (mut cell, mut threads) = (None, None);
         // Boxed, since every future around it would have room for it, some twice; and a waiting
         // call should be small.
-        let guest = Box::pin(self.drive(&mut job, &mut cell));
+        let guest = Box::pin(self.drive(&mut job, &mut cell, &mut threads));
         let mut result = self.watch(&control, guest).await;
         // The slot is free before anyone hears of the end.
-        let mut left = match cell {
-            Some(cell) => self.take_down(cell).await,
-            None => LeftByInstance::default(),
+        let mut left = match (cell, threads) {
+            (Some(cell), _) => self.take_down(cell).await,
+            (_, Some(threads)) => Box::pin(self.end_threads(threads)).await,
+            (None, None) => LeftByInstance::default(),
         };
         if let Err(error) = left.keep(&job.host, &self.control).await {
             result = result.and(Err(error));
@@ -96,10 +98,23 @@ impl InstanceRunner {
         left
     }
 
+    /// The same for a call with threads.
+    async fn end_threads(&self, threads: ThreadedInstance) -> LeftByInstance {
+        threads.stop().await;
+        if threads.weight() <= LARGE {
+            return threads.finish();
+        }
+        self.control.spawn_blocking(move || threads.finish()).await.unwrap_or_else(|error| {
+            tracing::error!(%error, "the threads of a call were not taken down in order");
+            LeftByInstance::default()
+        })
+    }
+
     async fn drive(
         &self,
         job: &mut FunctionJob,
         slot: &mut Option<WasmInstance>,
+        threads: &mut Option<ThreadedInstance>,
     ) -> Result<u8, CallError> {
         let module = self.module(job.call.entry.wasm).await?;
         job.control.set_started_us(now_us());
@@ -114,6 +129,10 @@ impl InstanceRunner {
             true => self.rank(job, manner).await?,
             false => self.function(job, manner),
         };
+        if let ModuleImports::Threaded(_, memory) = &module.imports {
+            let started = ThreadedInstance::start(self, (module.clone(), memory.clone()), state)?;
+            return threads.insert(started).run().await;
+        }
         let (module, warm) = module.next();
         let cell = slot.insert(WasmInstance::new(module.clone(), warm, state));
         let instance = cell.instantiate().await?;
@@ -159,7 +178,7 @@ impl InstanceRunner {
             .map_err(failed)?;
         let files = InstanceFiles::Ready(FileSpace::new(folder.folder.clone(), manner));
         let mut state = InstanceState::new(job, self, files, given);
-        state.folder = Some(folder);
+        state.folder = Some((folder, state.limits.output));
         Ok(state)
     }
 

@@ -17,7 +17,7 @@ use super::network::NodeNetwork;
 use super::runner::InstanceRunner;
 use super::state::InstanceState;
 use super::turns::LongCallTurns;
-use super::{Functions, ModuleSource};
+use super::{Functions, ModuleSource, threads};
 use crate::budget::ByteBudget;
 use crate::config::FunctionOptions;
 use crate::instance::host;
@@ -136,7 +136,11 @@ impl Functions {
             }),
             None => None,
         };
-        let engines = warm.iter().map(|pool| &pool.engine).chain([&engine]).cloned().collect();
+        let mut threaded =
+            engine::build_for_threads().and_then(|it| linker(&it)).map_err(failed)?;
+        threads::imports::add_hooks(&mut threaded).map_err(failed)?;
+        let others = [&engine, threaded.engine()];
+        let engines = warm.iter().map(|pool| &pool.engine).chain(others).cloned().collect();
         let meters = Arc::new(FunctionMetrics::register());
         let network = NodeNetwork::new(&options).map_err(FunctionStartError::Network)?;
         let count = InstanceCount::new(instances, engine::max_map_count());
@@ -144,6 +148,7 @@ impl Functions {
         let modules = ModuleLoader::open(ModuleLoaderSetup {
             engine: engine.clone(),
             linker: linker(&engine).map_err(failed)?,
+            threaded,
             warm,
             dir: dir.clone(),
             cache: options.module_cache,

@@ -1,83 +1,64 @@
 //! What the host knows of the instance that runs a call: the data of its store.
 
-use std::any::Any;
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::ops::{Deref, DerefMut};
+use std::sync::{Arc, OnceLock};
+use std::task::Poll;
 
 use bytes::Bytes;
 use tokio::runtime::Handle;
 use wasmtime::{Memory, StoreContextMut, UpdateDeadline};
 
 use super::ending::GuestStop;
-use super::files::{InstanceFiles, RankFolder};
+use super::files::InstanceFiles;
+use super::guest_clock::UserClock;
 use super::job::{CallControl, CallDescription, CallHost, FunctionJob};
 use super::libraries::LoadedLibraries;
 use super::log::GuestLog;
 use super::memory::budget::MemoryGrowth;
-use super::memory::handle::MemoryHandle;
 use super::memory::regions::InstanceRegions;
 use super::network::guest::GuestNetwork;
+use super::ranks::SeatedRank;
+use super::resources::CallResources;
 use super::runner::InstanceRunner;
-use super::turns::{ComputePace, LongCallPermit, LongCallTurns, SliceVerdict, yield_now};
+use super::threads::GuestThread;
+use super::turns::{
+    ComputePace, LongCallPermit, LongCallTurns, SliceVerdict, WorkerClaim, yield_now,
+};
 use super::views::ValueViews;
 use crate::errno::{CallError, Errno};
-use crate::instance::host::mappings::ProgramBreak;
 use crate::instance::host::wasi::WasiState;
-use crate::wire::function::FunctionLimits;
+use crate::wire::function::{FunctionLimits, FunctionSettings};
 
-/// The data of one instance's store.
+/// The data of one instance's store. Like the guard of a lock it leads to the [`CallResources`]: without threads
+/// always, and else within a host call, between [`InstanceState::hold`] and [`InstanceState::release`].
 pub struct InstanceState {
     /// Chaining and slot accounting.
     pub host: Arc<dyn CallHost>,
     /// Its function, arguments and input.
     pub call: Arc<CallDescription>,
-    /// What is left to read of stdin, which begins as its input.
-    pub stdin: Bytes,
-    /// How many bytes came on stdin since, as long as a rank may hope for more.
-    pub typed: Option<u64>,
-    /// The last output written.
-    pub output: Bytes,
-    /// stdout and stderr.
-    pub log: GuestLog,
     /// How long it ran.
     pub control: Arc<CallControl>,
     /// The function's limits.
     pub limits: FunctionLimits,
-    /// Memory taken.
-    pub growth: MemoryGrowth,
-    /// The instance's memory, once it is instantiated.
+    /// The instance's memory, once it is instantiated, unless threads share it.
     pub memory: Option<Memory>,
-    /// What is mapped above the initial memory.
-    pub regions: InstanceRegions,
-    /// Its break, once it has asked for it.
-    pub program_break: Option<ProgramBreak>,
     /// What it loaded while it runs.
     pub libraries: LoadedLibraries,
-    /// What it has of the state.
-    pub views: ValueViews,
-    /// Whether the guest's libc has laid out its heap, so that the host may grow the memory.
-    pub primed: bool,
     /// How many calls back into the guest there are, each within the one before.
     pub callbacks: u32,
-    /// The memory as others see it, once something made it known to them.
-    pub door: Option<Arc<MemoryHandle>>,
-    /// What it is in an MPI job, for the part that serves those.
-    pub mpi: Option<Box<dyn Any + Send + Sync>>,
-    /// WASI.
-    pub wasi: WasiState,
-    /// The files of a rank that gives them back when it ends.
-    pub folder: Option<RankFolder>,
-    /// Its sockets.
-    pub network: GuestNetwork,
-    /// The output of a child that is being read piece by piece.
-    pub fetched: Option<(u32, Bytes)>,
-    /// Children of which the log says how they failed.
-    failed: BTreeSet<u32>,
+    /// Its clocks, once they were read.
+    pub clock: OnceLock<UserClock>,
     /// The runtime that it runs on; the current one is that of its timers.
     pub workers: Handle,
+    /// Which thread it is, if its module has threads.
+    pub thread: Option<GuestThread>,
+    resources: Option<Box<CallResources>>,
+    /// Ranks of its job on this node; 1 for a function.
+    ranks_here: u32,
     pace: ComputePace,
     /// Made when the call becomes long-running.
-    permit: Option<Arc<LongCallPermit>>,
+    turns: Option<(Arc<LongCallPermit>, WorkerClaim)>,
     gate: Arc<LongCallTurns>,
 }
 
@@ -103,24 +84,19 @@ impl InstanceState {
             // Whoever follows the job reads all of it.
             limits.log = limits.log.max(FunctionLimits::RANK_PRINTS);
         }
-        Self {
-            typed: job.rank.is_some().then_some(0),
-            host: job.host.clone(),
+        let (mpi, ranks_here) = job.rank.take().map(SeatedRank::apart).unzip();
+        let resources = CallResources {
+            typed: mpi.is_some().then_some(0),
             stdin: call.input.clone(),
-            call: call.clone(),
             output: Bytes::new(),
             log: GuestLog::new(job.control.clone(), kept, limits.log),
-            control: job.control.clone(),
             growth: MemoryGrowth::new(limits.memory, shared.budget.clone()),
-            memory: None,
             regions: InstanceRegions::default(),
             program_break: None,
-            libraries: LoadedLibraries::new(shared.modules.clone(), shared.libraries.clone()),
             views: ValueViews::new(job.state.take(), call.call, call.key.user.clone(), places),
             primed: false,
-            callbacks: 0,
             door: None,
-            mpi: job.rank.take(),
+            mpi,
             wasi: WasiState::new(files, call.entry.settings.clone(), given),
             folder: None,
             network: GuestNetwork::new(
@@ -130,11 +106,78 @@ impl InstanceState {
             ),
             fetched: None,
             failed: BTreeSet::new(),
+        };
+        Self {
+            host: job.host.clone(),
+            call: call.clone(),
+            control: job.control.clone(),
             limits,
+            memory: None,
+            libraries: LoadedLibraries::new(shared.modules.clone(), shared.libraries.clone()),
+            callbacks: 0,
+            clock: OnceLock::new(),
             workers: shared.workers.clone(),
+            thread: None,
+            resources: Some(Box::new(resources)),
+            ranks_here: ranks_here.unwrap_or(1),
             pace: ComputePace::default(),
-            permit: None,
+            turns: None,
             gate: shared.gate.clone(),
+        }
+    }
+
+    /// For another thread of the same call.
+    pub(super) fn sibling(&self) -> Self {
+        Self {
+            host: self.host.clone(),
+            call: self.call.clone(),
+            control: self.control.clone(),
+            limits: self.limits.clone(),
+            memory: None,
+            libraries: self.libraries.sibling(),
+            callbacks: 0,
+            clock: OnceLock::new(),
+            workers: self.workers.clone(),
+            thread: None,
+            resources: None,
+            ranks_here: self.ranks_here,
+            pace: ComputePace::default(),
+            turns: None,
+            gate: self.gate.clone(),
+        }
+    }
+
+    /// How many threads the function may run at once: as its job or its upload says, or else its share of the
+    /// node's workers.
+    pub(super) fn thread_count(&self) -> u32 {
+        let of_job = self.wasi.given.iter().rev().find_map(|text| {
+            text.strip_prefix(FunctionSettings::THREADS_VARIABLE)?.strip_prefix('=')?.parse().ok()
+        });
+        let workers = u32::try_from(self.gate.workers()).unwrap_or(u32::MAX);
+        let count =
+            match of_job.filter(|_| self.mpi.is_some()).unwrap_or(self.wasi.settings.threads) {
+                0 => workers / self.ranks_here.max(1),
+                given => given,
+            };
+        count.clamp(1, FunctionSettings::MAX_THREADS)
+    }
+
+    /// Takes the call's resources, unless it has them; another thread may have them for a moment.
+    pub fn hold(&mut self) -> impl Future<Output = ()> {
+        std::future::poll_fn(|context| {
+            if let (None, Some(thread)) = (&self.resources, &self.thread) {
+                self.resources = Some(std::task::ready!(thread.poll_resources(context.waker())));
+            }
+            Poll::Ready(())
+        })
+    }
+
+    /// Leaves them to the call's other threads, if its module has threads.
+    pub fn release(&mut self) {
+        if let Some(thread) = &self.thread
+            && let Some(resources) = self.resources.take()
+        {
+            thread.give(resources);
         }
     }
 
@@ -144,9 +187,10 @@ impl InstanceState {
     }
 
     /// The guest begins to wait: a long-running one gives its turn up meanwhile.
-    pub fn begin_wait(&self) {
-        if let Some(permit) = &self.permit {
+    pub fn begin_wait(&mut self) {
+        if let Some((permit, claim)) = &mut self.turns {
             permit.release();
+            claim.set(0);
         }
     }
 
@@ -200,8 +244,31 @@ impl InstanceState {
             SliceVerdict::BecomesLong => state.host.long_running(),
             SliceVerdict::Queue => {}
         }
-        let permit = state.permit.get_or_insert_default().clone();
-        let next = permit.next(state.gate.clone());
+        let (permit, claim) = state
+            .turns
+            .get_or_insert_with(|| (Arc::default(), WorkerClaim::new(state.gate.clone(), 0)));
+        claim.set(1);
+        let next = permit.clone().next(state.gate.clone());
         Ok(UpdateDeadline::YieldCustom(1, Box::pin(next)))
+    }
+}
+
+impl Deref for InstanceState {
+    type Target = CallResources;
+
+    fn deref(&self) -> &CallResources {
+        self.resources.as_deref().unwrap_or_else(|| unreachable!("a host call holds them"))
+    }
+}
+
+impl DerefMut for InstanceState {
+    fn deref_mut(&mut self) -> &mut CallResources {
+        self.resources.as_deref_mut().unwrap_or_else(|| unreachable!("a host call holds them"))
+    }
+}
+
+impl Drop for InstanceState {
+    fn drop(&mut self) {
+        self.release();
     }
 }

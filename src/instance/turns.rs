@@ -2,6 +2,7 @@
 //! never queues behind all of them.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -51,6 +52,10 @@ impl ComputePace {
 /// The permits of long-running calls: as many as workers, first come, first served.
 pub struct LongCallTurns {
     permits: Arc<Semaphore>,
+    workers: usize,
+    /// Long-running calls that compute now, and the workers that they want.
+    claimants: AtomicUsize,
+    claimed: AtomicUsize,
     /// Turns given.
     #[cfg(test)]
     pub turns: std::sync::atomic::AtomicU64,
@@ -61,9 +66,57 @@ impl LongCallTurns {
     pub fn new(workers: usize) -> Arc<Self> {
         Arc::new(Self {
             permits: Arc::new(Semaphore::new(workers)),
+            workers,
+            claimants: AtomicUsize::new(0),
+            claimed: AtomicUsize::new(0),
             #[cfg(test)]
             turns: Default::default(),
         })
+    }
+
+    /// How many workers there are.
+    pub fn workers(&self) -> usize {
+        self.workers
+    }
+
+    /// Whether a call with this claim may use so many workers: one always, those that no long-running call wants,
+    /// and as many as each of those could have.
+    pub fn allows(&self, own: Option<&WorkerClaim>, wanted: usize) -> bool {
+        let own = own.map_or(0, |claim| claim.workers);
+        let claimed = self.claimed.load(Ordering::Relaxed).saturating_sub(own);
+        let calls = self.claimants.load(Ordering::Relaxed) + usize::from(own == 0);
+        wanted <= 1 || claimed + wanted <= self.workers || wanted * calls <= self.workers
+    }
+}
+
+/// How many workers a long-running call wants now.
+pub struct WorkerClaim {
+    gate: Arc<LongCallTurns>,
+    workers: usize,
+}
+
+impl WorkerClaim {
+    /// For so many.
+    pub fn new(gate: Arc<LongCallTurns>, workers: usize) -> Self {
+        let mut claim = Self { gate, workers: 0 };
+        claim.set(workers);
+        claim
+    }
+
+    /// So many from now on; 0 while the call waits.
+    pub fn set(&mut self, workers: usize) {
+        let before = std::mem::replace(&mut self.workers, workers);
+        if before != workers {
+            let calls = usize::from(workers > 0).wrapping_sub(usize::from(before > 0));
+            self.gate.claimants.fetch_add(calls, Ordering::Relaxed);
+            self.gate.claimed.fetch_add(workers.wrapping_sub(before), Ordering::Relaxed);
+        }
+    }
+}
+
+impl Drop for WorkerClaim {
+    fn drop(&mut self) {
+        self.set(0);
     }
 }
 
@@ -89,7 +142,7 @@ impl LongCallPermit {
         // The semaphore is never closed.
         if let Ok(permit) = gate.permits.clone().acquire_owned().await {
             #[cfg(test)]
-            gate.turns.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
+            gate.turns.fetch_add(1, Ordering::SeqCst);
             *self.held.lock() = Some(permit);
         }
     }
@@ -132,6 +185,22 @@ mod tests {
             }
             pace.waited();
         }
+    }
+
+    #[test]
+    fn a_call_may_use_the_workers_that_others_leave_and_an_equal_part_of_all() {
+        let gate = LongCallTurns::new(8);
+        let most = |own| (1..99).take_while(|wanted| gate.allows(own, *wanted)).count();
+        let threaded = WorkerClaim::new(gate.clone(), 8);
+        assert_eq!((most(Some(&threaded)), most(None)), (8, 4));
+        let mut other = WorkerClaim::new(gate.clone(), 1);
+        assert_eq!(most(Some(&threaded)), 7);
+        other.set(8);
+        assert_eq!(most(Some(&threaded)), 4);
+        let crowd: Vec<_> = (0..20).map(|_| WorkerClaim::new(gate.clone(), 1)).collect();
+        assert_eq!(most(Some(&threaded)), 1);
+        drop((crowd, other));
+        assert_eq!(most(Some(&threaded)), 8);
     }
 
     #[test]

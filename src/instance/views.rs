@@ -22,8 +22,8 @@ struct ValueView {
     /// In whole wasm pages.
     window: ValuePart,
     address: u32,
-    /// Those handed out and not released, with the lengths of their parts.
-    pointers: BTreeSet<(u32, u64)>,
+    /// Those handed out and not released, with the thread that got them and the lengths of their parts.
+    pointers: BTreeSet<(u32, u32, u64)>,
     /// Too many pointers were handed out to remember them.
     stays: bool,
     /// Parts that were brought, as long as the copy has this epoch.
@@ -33,6 +33,8 @@ struct ValueView {
 
 /// What the instance has of the state.
 pub struct ValueViews {
+    /// The thread that asks: what one gives back stays mapped for others that got the same pointer.
+    pub thread: u32,
     space: Option<Arc<dyn StateSpace>>,
     call: CallId,
     user: Name,
@@ -50,7 +52,8 @@ impl ValueViews {
         user: Name,
         places: Arc<MappingQuota>,
     ) -> Self {
-        Self { space, call, user, host: None, by_key: HashMap::new(), windows: 0, places }
+        let by_key = HashMap::new();
+        Self { thread: 0, space, call, user, host: None, by_key, windows: 0, places }
     }
 
     /// The call's view of the state; `FAASM_ENOSYS` where there is none.
@@ -74,7 +77,7 @@ impl ValueViews {
         let size = view.value.size();
         let part = part.unwrap_or(ValuePart { off: 0, len: size });
         let view = views.iter_mut().rev().find(|view| view.covers(part, size))?;
-        Some((view.pointer(part)?.0, size))
+        Some((view.pointer(part, self.thread)?.0, size))
     }
 
     /// A pointer into a window that is mapped already, of this very copy; and whether it was not given
@@ -85,14 +88,16 @@ impl ValueViews {
         value: &dyn ValueCopy,
         part: ValuePart,
     ) -> Option<(u32, bool)> {
-        self.view(key, value, part)?.pointer(part)
+        let thread = self.thread;
+        self.view(key, value, part)?.pointer(part, thread)
     }
 
     /// The same, now that the part was brought.
     pub fn mapped(&mut self, key: &str, value: &dyn ValueCopy, part: ValuePart) -> Option<u32> {
+        let thread = self.thread;
         let view = self.view(key, value, part)?;
         view.fill(part);
-        Some(view.pointer(part)?.0)
+        Some(view.pointer(part, thread)?.0)
     }
 
     fn view(
@@ -123,7 +128,7 @@ impl ValueViews {
     ) -> Option<u32> {
         let (pointers, filled, epoch) = (BTreeSet::new(), Vec::new(), value.epoch());
         let mut view = ValueView { value, window, address, pointers, stays: false, filled, epoch };
-        let pointer = view.pointer(part).map(|(pointer, _)| pointer);
+        let pointer = view.pointer(part, self.thread).map(|(pointer, _)| pointer);
         self.by_key.entry(key.into()).or_default().push(view);
         self.windows += 1;
         pointer
@@ -132,9 +137,12 @@ impl ValueViews {
     /// Gives a pointer back: the address of the region to un-map, if it was the last one to it.
     /// `FAASM_EINVAL` when it is none.
     pub fn release(&mut self, pointer: u32) -> Result<Option<u32>, Errno> {
+        let thread = self.thread;
         let found = self.by_key.iter_mut().find_map(|(key, views)| {
             let given = |view: &ValueView| {
-                view.pointers.range((pointer, 0)..=(pointer, u64::MAX)).next().copied()
+                let of =
+                    |from, to| view.pointers.range((pointer, from, 0)..=(pointer, to, u64::MAX));
+                of(thread, thread).next().or_else(|| of(0, u32::MAX).next()).copied()
             };
             let mut all = views.iter().enumerate();
             let (at, given) = all.find_map(|(at, view)| Some((at, given(view)?)))?;
@@ -179,14 +187,14 @@ impl ValueView {
     }
 
     /// A pointer to a part, and whether it is new.
-    fn pointer(&mut self, part: ValuePart) -> Option<(u32, bool)> {
+    fn pointer(&mut self, part: ValuePart, thread: u32) -> Option<(u32, bool)> {
         let delta = u32::try_from(part.off - self.window.off).ok()?;
         let pointer = self.address.checked_add(delta)?;
         if self.pointers.len() >= MAX_POINTERS {
             self.stays = true;
             return Some((pointer, false));
         }
-        Some((pointer, self.pointers.insert((pointer, part.len))))
+        Some((pointer, self.pointers.insert((pointer, thread, part.len))))
     }
 }
 

@@ -1,16 +1,19 @@
-//! One instance: made for one call, gone with it.
+//! One instance: made for one call or one of its threads, gone with the call.
 
 use std::sync::Arc;
 
 use tokio::sync::OwnedSemaphorePermit;
-use wasmtime::{Func, Instance, ModuleExport, Ref, Store, Trap, WasmParams, WasmResults};
+use wasmtime::{
+    Extern, Func, Instance, ModuleExport, Ref, Store, Trap, UpdateDeadline, WasmParams, WasmResults,
+};
 
 use super::ending::{GuestStop, c_stack_overflow, exit, stopped};
 use super::left::LeftByInstance;
 use super::memory::cleaning;
-use super::memory::handle::MemoryHandle;
-use super::module::ReadyModule;
+use super::module::{ModuleImports, ReadyModule};
 use super::state::InstanceState;
+use super::threads::GuestThread;
+use super::turns::yield_now;
 use crate::errno::{CallError, Errno};
 use crate::wire::calls::CallEntry;
 
@@ -21,6 +24,8 @@ pub struct WasmInstance {
     store: Store<InstanceState>,
     /// Its slot of the warm pool, free once the store is gone.
     _warm: Option<OwnedSemaphorePermit>,
+    /// The memory and the resources are then not its own.
+    is_thread: bool,
 }
 
 impl WasmInstance {
@@ -34,12 +39,72 @@ impl WasmInstance {
         store.limiter(|state| &mut state.growth);
         store.epoch_deadline_callback(InstanceState::slice_ended);
         store.set_epoch_deadline(1);
-        Self { module, store, _warm: warm }
+        Self { module, store, _warm: warm, is_thread: false }
+    }
+
+    /// The same for a module with threads. Its lane decides who is next after a slice.
+    pub fn for_thread(module: Arc<ReadyModule>, state: InstanceState) -> Self {
+        let mut store = Store::new(module.module.engine(), state);
+        store.limiter_async(|state| state);
+        store
+            .epoch_deadline_callback(|_| Ok(UpdateDeadline::YieldCustom(1, Box::pin(yield_now()))));
+        Self { module, store, _warm: None, is_thread: true }
+    }
+
+    /// It is this thread from now on.
+    pub fn becomes(&mut self, thread: GuestThread) {
+        let state = self.store.data_mut();
+        state.thread = Some(thread);
+        state.release();
+    }
+
+    /// Makes the instance of a thread, unless it has one from an earlier thread.
+    pub async fn instantiate_thread(&mut self) -> wasmtime::Result<Instance> {
+        self.store.set_epoch_deadline(1);
+        let state = self.store.data();
+        if let Some(instance) = state.libraries.program {
+            return Ok(instance);
+        }
+        let (ModuleImports::Threaded(linker, _), Some(thread)) =
+            (&self.module.imports, &state.thread)
+        else {
+            return Err(refuse(Errno::Failed, "the module has no threads".into()));
+        };
+        let memory = Extern::SharedMemory(thread.group.memory.clone());
+        let imports = self.module.module.imports().map(|import| match import.ty().memory() {
+            Some(_) => Ok(memory.clone()),
+            None => linker.get(&mut self.store, import.module(), import.name()),
+        });
+        let imports = imports.collect::<wasmtime::Result<Vec<_>>>()?;
+        let instance = Instance::new_async(&mut self.store, &self.module.module, &imports).await?;
+        self.store.data_mut().libraries.program = Some(instance);
+        Ok(instance)
+    }
+
+    /// Runs a thread other than the first. After that it may become another one.
+    pub async fn run_thread(&mut self, id: u32, argument: i32) -> wasmtime::Result<()> {
+        let instance = self.instantiate_thread().await?;
+        let start = self.module.exports.thread_start.ok_or_else(|| {
+            refuse(Errno::Failed, "the module does not export `wasi_thread_start`".into())
+        })?;
+        let start = self.function(instance, &start)?;
+        let ended = self.call::<(u32, i32), ()>(start, (id, argument)).await;
+        // It may have ended within a host call that called it back.
+        let state = self.store.data_mut();
+        state.release();
+        (state.thread, state.callbacks) = (None, 0);
+        ended
     }
 
     /// Makes the instance. A future that is dropped leaves it half-made.
     pub async fn instantiate(&mut self) -> Result<Instance, CallError> {
-        let pre = self.module.pre.as_ref().map_err(Clone::clone)?;
+        let pre = match &self.module.imports {
+            ModuleImports::Plain(pre) => pre,
+            ModuleImports::Unknown(error) => return Err(error.clone()),
+            ModuleImports::Threaded(..) => {
+                return Err(CallError::new(Errno::Failed, "the module has threads"));
+            }
+        };
         let made = pre.instantiate_async(&mut self.store).await;
         let instance = made.map_err(|error| self.failed(&error))?;
         self.store.data_mut().libraries.program = Some(instance);
@@ -57,14 +122,28 @@ impl WasmInstance {
         instance: Instance,
         start: CallEntry,
     ) -> Result<u8, CallError> {
+        match self.enter(module, instance, start).await {
+            Ok(code) => exit(code),
+            Err(error) => stopped(&error, self.store.data().growth.refused()),
+        }
+    }
+
+    /// Runs the call's first or only thread; gives its exit code.
+    pub async fn enter(
+        &mut self,
+        module: &ReadyModule,
+        instance: Instance,
+        start: CallEntry,
+    ) -> wasmtime::Result<i32> {
         let ended = match start {
             CallEntry::Main => self.main(module, instance).await,
             CallEntry::Table(index) => self.table_entry(module, instance, index).await,
         };
         match ended {
-            Ok(code) => exit(code),
-            Err(error) if self.c_stack_overflowed(&error, instance) => Err(c_stack_overflow()),
-            Err(error) => stopped(&error, self.store.data().growth.refused()),
+            Err(error) if self.c_stack_overflowed(&error, instance) => {
+                Err(wasmtime::Error::new(GuestStop::Fail(c_stack_overflow())))
+            }
+            ended => ended,
         }
     }
 
@@ -75,23 +154,16 @@ impl WasmInstance {
             return false;
         }
         let pointer = instance.get_global(&mut self.store, "__stack_pointer");
-        let memory = self.store.data().memory;
-        let (Some(pointer), Some(memory)) = (pointer, memory) else { return false };
-        let at = pointer.get(&mut self.store).i32().unwrap_or(0).cast_unsigned();
-        at as usize > memory.data_size(&self.store)
+        let state = self.store.data();
+        let own = state.memory.map(|memory| memory.data_size(&self.store));
+        let size = own.or_else(|| Some(state.thread.as_ref()?.group.memory.data_size()));
+        let (Some(pointer), Some(size)) = (pointer, size) else { return false };
+        pointer.get(&mut self.store).i32().unwrap_or(0).cast_unsigned() as usize > size
     }
 
     /// What is left of it.
     pub fn take_left(&mut self) -> LeftByInstance {
-        let state = self.store.data_mut();
-        LeftByInstance {
-            output: state.wasi.printed.take().map_or(std::mem::take(&mut state.output), Into::into),
-            log: state.log.take(),
-            unsent: state.wasi.take_unsent(),
-            locks: Some(std::mem::take(&mut state.wasi.locks))
-                .filter(|held| !held.mounts.is_empty()),
-            folder: state.folder.take().map(|folder| (folder, state.limits.output)),
-        }
+        self.store.data_mut().take_left()
     }
 
     /// Bytes of memory that the end of this instance may have to clear.
@@ -224,11 +296,11 @@ impl WasmInstance {
 
 impl Drop for WasmInstance {
     fn drop(&mut self) {
-        let state = self.store.data_mut();
-        if let Some(door) = state.door.take() {
-            Arc::<MemoryHandle>::as_ref(&door).close();
+        if self.is_thread {
+            return;
         }
-        state.regions.release_all();
+        let state = self.store.data_mut();
+        state.leave_memory();
         let (Some(memory), Some(first)) = (state.memory, &self.module.first) else { return };
         if let Err(error) = cleaning::clean(memory.data_mut(&mut self.store), first) {
             // Going on would show one user's memory to another.

@@ -7,13 +7,14 @@ use std::task::{Context, Poll, Waker};
 use wasmtime::{Caller, Extern, Ref, Val};
 
 use super::api;
+use super::constants as c;
 use super::engine::{MatchPattern, RankEndpoint, RankRequest, SendTarget};
 use super::error::{MpiError, Result};
 use super::memory::RankMemory;
 use super::rank::MpiRank;
 use super::turns;
 use crate::instance::host::{guest, heap, waits};
-use crate::instance::{GuestStop, InstanceState};
+use crate::instance::{GuestStop, GuestThread, InstanceState, SeatedRank, yield_now};
 
 /// Most arguments of a function of the standard.
 const MOST: usize = 16;
@@ -87,7 +88,7 @@ impl<'a> CallContext<'a> {
     /// The rank.
     ///
     /// # Panics
-    /// Never: it is away only while the program is called back.
+    /// Never: it is away only while the program is called back, or other threads have their turn.
     pub fn rank(&mut self) -> &mut MpiRank {
         self.rank.as_mut().unwrap_or_else(|| unreachable!("it is here while a call is made"))
     }
@@ -103,7 +104,7 @@ impl<'a> CallContext<'a> {
         let mut look = || what.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         match (look(), &self.rank) {
             (Poll::Ready(done), _) => Some(done),
-            (Poll::Pending, Some(rank)) if rank.endpoint.may_spin() => {
+            (Poll::Pending, Some(rank)) if self.may_spin(rank) => {
                 turns::offer(&self.caller.data().workers);
                 rank.endpoint.spin(look)
             }
@@ -111,10 +112,26 @@ impl<'a> CallContext<'a> {
         }
     }
 
+    /// A thread that spins keeps the rank, and its worker. It does so only if no other may need either.
+    fn may_spin(&self, rank: &MpiRank) -> bool {
+        let is_free = self.caller.data().thread.as_ref().is_none_or(|thread| {
+            match rank.env.threads == c::MPI_THREAD_MULTIPLE || rank.env.sessions.any() {
+                true => thread.is_alone(),
+                false => !thread.is_in_the_way(),
+            }
+        });
+        is_free && rank.endpoint.may_spin()
+    }
+
+    /// Which thread makes the call; `None` in a program without threads.
+    pub fn thread(&self) -> Option<u32> {
+        self.caller.data().thread.as_ref().map(|thread| thread.id)
+    }
+
     /// Begins to receive, and spins for the message from the first moment on.
     pub fn expect(&mut self, pattern: MatchPattern, target: SendTarget) -> Arc<RankRequest> {
         let endpoint = self.rank().endpoint.clone();
-        if !endpoint.may_spin() {
+        if !self.rank.as_ref().is_some_and(|rank| self.may_spin(rank)) {
             return endpoint.receive(pattern, target);
         }
         turns::offer(&self.caller.data().workers);
@@ -130,10 +147,10 @@ impl<'a> CallContext<'a> {
         if let Some(done) = self.spin(what.as_mut()) {
             return done;
         }
-        turns::gives_way();
-        let queue = match &self.rank {
+        self.gives_way();
+        let (queue, waiters) = match &self.rank {
             Some(rank) if rank.coll.queue.is_used() && self.caller.data().callbacks <= 1 => {
-                rank.coll.queue.clone()
+                (rank.coll.queue.clone(), rank.coll.waiters.clone())
             }
             _ => return self.away(what).await,
         };
@@ -141,7 +158,7 @@ impl<'a> CallContext<'a> {
         loop {
             let either = std::future::poll_fn(|context| match what.as_mut().poll(context) {
                 Poll::Ready(done) => Poll::Ready(Ok(done)),
-                Poll::Pending => queue.poll(context).map(Err),
+                Poll::Pending => waiters.poll(&queue, context).map(Err),
             });
             match self.away(either).await {
                 Ok(done) => return done,
@@ -156,9 +173,40 @@ impl<'a> CallContext<'a> {
         F::Output: Send,
     {
         self.says_where(Some(self.call));
+        let has_threads = self.thread().is_some();
+        if has_threads {
+            self.put_back();
+        }
         let done = waits::away(&mut self.caller, what).await;
+        if has_threads {
+            self.take();
+        }
         self.says_where(None);
         done
+    }
+
+    /// A test has found nothing: other ranks and threads run.
+    pub async fn tested_in_vain(&mut self) {
+        let has_threads = self.thread().is_some();
+        let rank = self.rank();
+        if !has_threads {
+            return rank.polling.in_vain(&rank.endpoint).await;
+        }
+        rank.polling.offer_core(&rank.endpoint);
+        self.put_back();
+        self.caller.data_mut().release();
+        yield_now().await;
+        self.caller.data_mut().hold().await;
+        self.take();
+    }
+
+    /// A rank that this one woke comes next on this worker, unless another thread goes on there.
+    fn gives_way(&self) {
+        let state = self.caller.data();
+        match state.thread.as_ref().is_none_or(GuestThread::is_alone) {
+            true => turns::gives_way(),
+            false => turns::offer(&state.workers),
+        }
     }
 
     fn says_where(&self, call: Option<&'static str>) {
@@ -279,7 +327,10 @@ pub fn end(why: &str) -> MpiError {
     MpiError::End(wasmtime::Error::new(GuestStop::Fail(detail)))
 }
 
-/// A rank for an instance: what `InstanceState::mpi` is given.
+/// A rank for an instance: what its job is given.
 pub fn seat(endpoint: Arc<RankEndpoint>) -> Box<dyn std::any::Any + Send + Sync> {
-    Box::new(MpiRank::new(endpoint))
+    let node = endpoint.node_of(endpoint.rank());
+    let here = (0..endpoint.size()).filter(|rank| endpoint.node_of(*rank) == node).count();
+    let ranks_here = u32::try_from(here).unwrap_or(u32::MAX);
+    Box::new(SeatedRank { rank: Box::new(MpiRank::new(endpoint)), ranks_here })
 }

@@ -19,12 +19,14 @@ fn names(state: &InstanceState) -> Vec<String> {
     let rank = state.mpi.as_ref().and_then(|mpi| mpi.downcast_ref::<MpiRank>());
     let Some(endpoint) = rank.map(|rank| &rank.endpoint) else { return Vec::new() };
     let (rank, size) = (endpoint.rank(), endpoint.size());
-    vec![
+    let mut names = vec![
         format!("HOSTNAME={}", endpoint.node_name()),
         format!("OMPI_COMM_WORLD_RANK={rank}"),
         format!("OMPI_COMM_WORLD_SIZE={size}"),
         format!("PMI_RANK={rank}"),
         format!("PMI_SIZE={size}"),
-        "OMP_NUM_THREADS=1".to_owned(),
-    ]
+    ];
+    // A program with threads asks how many it may run.
+    names.extend(state.thread.is_none().then(|| "OMP_NUM_THREADS=1".to_owned()));
+    names
 }

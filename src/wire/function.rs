@@ -163,6 +163,9 @@ pub struct FunctionSettings {
     /// What it prints on stdout is its output, unless it writes one itself.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub stdout_is_output: bool,
+    /// How many of its threads may run at once, at most 4,096; 0 for the node's cores, or a rank's share of them.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub threads: u32,
 }
 
 /// After what a call is tried again.
@@ -192,13 +195,17 @@ impl std::str::FromStr for RetryCause {
 /// A day, in seconds.
 const DAY: u64 = 24 * 3600;
 
-fn is_zero(number: &u64) -> bool {
-    *number == 0
+fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
+    *number == T::default()
 }
 
 impl FunctionSettings {
     /// Longest text of all, in bytes: it is an entry of Raft's log.
     pub const MAX: usize = 12 << 10;
+    /// Most threads of one call at once, the first among them.
+    pub const MAX_THREADS: u32 = 4_096;
+    /// The variable by which a job says how many threads its ranks may run at once, whatever the upload said.
+    pub const THREADS_VARIABLE: &str = "FAASM_THREADS";
 
     /// How long records of its accepted calls are kept, in milliseconds.
     pub fn keep_ms(&self) -> u64 {
@@ -217,6 +224,9 @@ impl FunctionSettings {
         }
         let settings: Self = serde_json::from_str(text)
             .map_err(|error| format!("line {}, column {}", error.line(), error.column()))?;
+        if settings.threads > Self::MAX_THREADS {
+            return Err(format!("threads: at most {}", Self::MAX_THREADS));
+        }
         let names = settings.environment.keys().chain(settings.secrets.keys());
         let is_name = |name: &&String| !name.is_empty() && !name.contains(['=', '\0']);
         if let Some(name) = names.clone().find(|name| !is_name(name)) {

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use clap::builder::RangedI64ValueParser;
 use clap::{Args, Command, FromArgMatches};
 
 use super::request::UploadRequest;
@@ -11,7 +12,7 @@ use crate::cli::exit::{CliError, ExitCodes};
 use crate::cli::functions::variable;
 use crate::config::units::{parse_duration, parse_size};
 use crate::id::NodeId;
-use crate::wire::function::{PlacementPolicy, RetryCause};
+use crate::wire::function::{FunctionSettings, PlacementPolicy, RetryCause};
 
 /// All options of an upload.
 #[derive(Debug, Default, Args)]
@@ -44,6 +45,9 @@ pub struct FunctionFlags {
     /// Most instances at once on one node.
     #[arg(long, value_name = "N")]
     instances: Option<u32>,
+    /// How many of its threads may run at once; without this as many as the node has cores.
+    #[arg(long, value_name = "N", value_parser = thread_count())]
+    threads: Option<u32>,
     /// How often a call runs again when its node dies: then at least once instead of at most once.
     #[arg(long, value_name = "N")]
     retries: Option<u32>,
@@ -90,6 +94,11 @@ fn output_option(text: &str) -> Result<OutputOption, String> {
             parse_size(size).map(OutputOption::Limit).map_err(|why| format!("{why}; or stdout"))
         }
     }
+}
+
+/// Reads the value of `--threads`.
+pub fn thread_count() -> RangedI64ValueParser<u32> {
+    clap::value_parser!(u32).range(1..=i64::from(FunctionSettings::MAX_THREADS))
 }
 
 impl UploadFlags {
@@ -175,6 +184,7 @@ impl FunctionFlags {
         if !self.retry_on.is_empty() {
             settings.retry_on.clone_from(&self.retry_on);
         }
+        settings.threads = self.threads.unwrap_or(settings.threads);
         if let Some(dir) = &self.dir {
             settings.directory.clone_from(dir);
         }
@@ -209,7 +219,7 @@ mod tests {
     fn the_gateway_reads_every_option_as_it_was_meant() {
         let request = request(
             "memory = '64MiB'\nrun-time = '10s'\noutput = 'stdout,2MiB'\nlog = 0\ninstances = 5\n\
-             policy = 'spread'\nretries = 2\npin = ['n1', 3]",
+             policy = 'spread'\nthreads = 3\nretries = 2\npin = ['n1', 3]",
         );
         let (limits, options) = upload::parse(Some(&request.query())).unwrap();
         let expected = FunctionLimits {
@@ -223,6 +233,7 @@ mod tests {
         assert_eq!((options.policy, options.retries), (PlacementPolicy::Spread, 2));
         assert_eq!(options.pin, [NodeId(1), NodeId(3)]);
         assert!(request.settings.stdout_is_output);
+        assert_eq!(request.settings.threads, 3);
     }
 
     #[test]

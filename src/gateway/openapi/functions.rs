@@ -30,6 +30,7 @@ fn registry(api: &mut OperationSet) {
         .query("output", Texts, "Largest output, as `64MiB`; `stdout`: what it prints is that.")
         .query("log", Size, "Largest log; 1 MiB unless given.")
         .query("instances", Number, "Most instances at once on one node.")
+        .query("threads", Number, "Most threads that run at once; the node's cores unless given.")
         .query("policy", POLICY, "How a node is chosen for its calls.")
         .query("retries", Number, "How often a call is tried again, at most 100.")
         .query("pin", Text, "The only nodes that may run it, as in `n1,n2`.")

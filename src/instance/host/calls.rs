@@ -9,7 +9,7 @@ use super::guest;
 use super::wasi::stdout;
 use crate::errno::{CallError, Errno};
 use crate::id::MAX_NAME_LEN;
-use crate::instance::{ChainTarget, GuestStop, InstanceState};
+use crate::instance::{ChainTarget, GuestStop, GuestThread, InstanceState};
 
 /// Largest input of a chained call, in bytes; it travels with the call.
 pub const MAX_INPUT: u32 = 256 << 20;
@@ -241,7 +241,9 @@ async fn awaiting<T>(
     child: u32,
     wait: impl Future<Output = T>,
 ) -> T {
-    let known = caller.data().host.child_id(child);
+    // Another thread may give the lock back.
+    let is_alone = caller.data().thread.as_ref().is_none_or(GuestThread::is_alone);
+    let known = caller.data().host.child_id(child).filter(|_| is_alone);
     let state = caller.data_mut().views.host().ok().filter(|_| known.is_some()).cloned();
     if let Some(state) = &state {
         state.awaits(known);
@@ -253,7 +255,8 @@ async fn awaiting<T>(
     done
 }
 
-/// Polls a wait; when it does wait, the call's turn goes to others and its pace starts anew.
+/// Polls a wait; when it does wait, the call's turn goes to others and its pace starts anew. Other threads
+/// have the call's resources meanwhile.
 pub async fn waiting<T>(
     caller: &mut Caller<'_, InstanceState>,
     wait: impl Future<Output = T>,
@@ -262,8 +265,10 @@ pub async fn waiting<T>(
     if let std::task::Poll::Ready(done) = futures_util::poll!(wait.as_mut()) {
         return done;
     }
-    caller.data().begin_wait();
+    caller.data_mut().begin_wait();
+    caller.data_mut().release();
     let done = wait.await;
+    caller.data_mut().hold().await;
     caller.data_mut().end_wait();
     done
 }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use wasmtime::{Caller, Linker};
 
 use super::guest;
+use super::state::resting;
 use super::wasi::files::wait;
 use super::wasi::poll::MAX_SLEEP;
 use super::wasi::{self, HeldLocks};
@@ -158,7 +159,7 @@ async fn lock(
     let limit = u64::try_from(ms).map_or(MAX_SLEEP, Duration::from_millis).min(MAX_SLEEP);
     let wanted = (start..end, how == EXCLUSIVE);
     wasi::of(caller).locks.note(&mount);
-    wait(caller, mount.lock_file(number, owner, wanted, Instant::now() + limit)).await?;
+    resting(caller, mount.lock_file(number, owner, wanted, Instant::now() + limit)).await?;
     wait(caller, mount.refresh()).await?;
     Ok(())
 }

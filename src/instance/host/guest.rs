@@ -1,5 +1,5 @@
 //! Reading and writing guest memory: bounds first, then raw copies. Never a reference into it:
-//! others may write there at the same time (pins, shared regions).
+//! others may write there at the same time (threads, pins, shared regions).
 
 use wasmtime::{AsContextMut, Caller, Extern, Memory, Trap};
 
@@ -29,8 +29,33 @@ impl GuestSpan {
     }
 }
 
+/// Where the instance's memory is, and how large it is now. It neither moves nor shrinks.
+#[derive(Debug, Clone, Copy)]
+pub struct GuestMemory {
+    base: usize,
+    /// In bytes.
+    pub size: usize,
+}
+
+impl GuestMemory {
+    /// Its first byte.
+    pub fn base(self) -> *mut u8 {
+        self.base as *mut u8
+    }
+}
+
 /// The instance's memory. An error ends the call.
-pub fn memory(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Result<Memory> {
+pub fn memory(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Result<GuestMemory> {
+    if let Some(thread) = &caller.data().thread {
+        let shared = thread.group.memory.data();
+        return Ok(GuestMemory { base: shared.as_ptr() as usize, size: shared.len() });
+    }
+    let own = own_memory(caller)?;
+    Ok(GuestMemory { base: own.data_ptr(&*caller) as usize, size: own.data_size(&*caller) })
+}
+
+/// That of an instance without threads.
+pub fn own_memory(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Result<Memory> {
     if let Some(memory) = caller.data().memory {
         return Ok(memory);
     }
@@ -52,7 +77,7 @@ pub fn export(caller: &mut Caller<'_, InstanceState>, name: &str) -> Option<Exte
 
 /// Checks a range; the trap ends the instance.
 pub fn check(caller: &mut Caller<'_, InstanceState>, at: u32, len: u32) -> wasmtime::Result<()> {
-    let size = memory(caller)?.data_size(&*caller);
+    let size = memory(caller)?.size;
     GuestSpan::check(at, len, size)?;
     Ok(())
 }
@@ -64,9 +89,9 @@ pub fn read(
     len: u32,
 ) -> wasmtime::Result<Vec<u8>> {
     let memory = memory(caller)?;
-    let span = GuestSpan::check(at, len, memory.data_size(&*caller))?;
+    let span = GuestSpan::check(at, len, memory.size)?;
     let mut bytes = Vec::with_capacity(span.len);
-    append(caller, memory, span, &mut bytes);
+    append(memory, span, &mut bytes);
     Ok(bytes)
 }
 
@@ -78,8 +103,8 @@ pub fn read_onto(
     into: &mut Vec<u8>,
 ) -> wasmtime::Result<()> {
     let memory = memory(caller)?;
-    let span = GuestSpan::check(at, len, memory.data_size(&*caller))?;
-    append(caller, memory, span, into);
+    let span = GuestSpan::check(at, len, memory.size)?;
+    append(memory, span, into);
     Ok(())
 }
 
@@ -91,8 +116,8 @@ pub fn read_into(
 ) -> wasmtime::Result<()> {
     let memory = memory(caller)?;
     let len = u32::try_from(into.len()).map_err(|_| Trap::MemoryOutOfBounds)?;
-    let span = GuestSpan::check(at, len, memory.data_size(&*caller))?;
-    let base = memory.data_ptr(caller.as_context_mut());
+    let span = GuestSpan::check(at, len, memory.size)?;
+    let base = memory.base();
     // SAFETY: the source as in `write`, the target is `into`, which is host memory and as long.
     unsafe { std::ptr::copy_nonoverlapping(base.add(span.start), into.as_mut_ptr(), span.len) };
     Ok(())
@@ -105,7 +130,7 @@ pub async fn read_long(
     len: u32,
 ) -> wasmtime::Result<Vec<u8>> {
     let memory = memory(caller)?;
-    let span = GuestSpan::check(at, len, memory.data_size(&*caller))?;
+    let span = GuestSpan::check(at, len, memory.size)?;
     let mut bytes = Vec::with_capacity(span.len);
     while bytes.len() < span.len {
         if !bytes.is_empty() {
@@ -113,7 +138,7 @@ pub async fn read_long(
         }
         let start = span.start + bytes.len();
         let len = PIECE.min(span.len - bytes.len());
-        append(caller, memory, GuestSpan { start, len }, &mut bytes);
+        append(memory, GuestSpan { start, len }, &mut bytes);
     }
     Ok(bytes)
 }
@@ -126,8 +151,8 @@ pub fn write(
 ) -> wasmtime::Result<()> {
     let memory = memory(caller)?;
     let len = u32::try_from(bytes.len()).map_err(|_| Trap::MemoryOutOfBounds)?;
-    let span = GuestSpan::check(at, len, memory.data_size(&*caller))?;
-    let base = memory.data_ptr(caller.as_context_mut());
+    let span = GuestSpan::check(at, len, memory.size)?;
+    let base = memory.base();
     // SAFETY: the range is within the memory (checked above), which neither moves nor shrinks and
     // stays mapped while its guest is in this call; `bytes` is host memory, so they do not
     // overlap. No reference into guest memory is made. Test: `a_bad_pointer_traps_that_instance`.
@@ -197,7 +222,7 @@ pub fn read_string(
     caller: &mut Caller<'_, InstanceState>,
     at: u32,
 ) -> wasmtime::Result<Option<Vec<u8>>> {
-    let size = memory(caller)?.data_size(&*caller);
+    let size = memory(caller)?.size;
     let room = size.saturating_sub(at as usize);
     let len = room.min(MAX_STRING + 1);
     let mut bytes = read(caller, at, u32::try_from(len).unwrap_or(u32::MAX))?;
@@ -212,14 +237,9 @@ pub fn read_string(
     }
 }
 
-fn append(
-    caller: &mut Caller<'_, InstanceState>,
-    memory: Memory,
-    span: GuestSpan,
-    into: &mut Vec<u8>,
-) {
+fn append(memory: GuestMemory, span: GuestSpan, into: &mut Vec<u8>) {
     into.reserve(span.len);
-    let base = memory.data_ptr(caller.as_context_mut());
+    let base = memory.base();
     // SAFETY: the source as in `write`; the target has room for `len` more bytes (reserved), all
     // of which are written before the length says so.
     unsafe {

@@ -6,10 +6,10 @@ use wasmtime::{AsContextMut, Caller, Func, TypedFunc, Val};
 
 use super::guest;
 use crate::errno::Errno;
-use crate::instance::InstanceState;
 use crate::instance::memory::handle::MemoryHandle;
 use crate::instance::memory::memfd::PAGE;
 use crate::instance::memory::regions::{InstanceRegions, RegionKind};
+use crate::instance::{InstanceState, threads};
 
 /// Allocates guest memory with the guest's own `malloc`; 0 when it has none left.
 /// `FAASM_ENOSYS` when the module does not export `malloc`. An error ends the call.
@@ -53,15 +53,15 @@ pub async fn map(
 /// The memory as others may reach it; they hold it until the instance ends.
 pub fn door(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Result<Arc<MemoryHandle>> {
     let memory = guest::memory(caller)?;
-    let size = memory.data_size(&*caller);
+    let size = memory.size;
     if let Some(door) = &caller.data().door {
         // SAFETY: `size` bytes are accessible, and it never shrinks.
         unsafe { door.grown(size) };
         return Ok(door.clone());
     }
-    let base = memory.data_ptr(caller.as_context_mut());
+    let base = memory.base();
     // SAFETY: the store keeps the memory until it is dropped, and closes the handle before that
-    // (`WasmInstance`); `size` bytes of it are accessible, and it never shrinks.
+    // (`WasmInstance`; with threads `ThreadGroup`); `size` bytes of it are accessible, and it never shrinks.
     let door = Arc::new(unsafe { MemoryHandle::open(base, size) });
     caller.data_mut().door = Some(door.clone());
     Ok(door)
@@ -78,7 +78,7 @@ fn try_map(
     bytes: u64,
     kind: &RegionKind,
 ) -> wasmtime::Result<Option<Result<u32, Errno>>> {
-    let base = guest::memory(caller)?.data_ptr(caller.as_context_mut());
+    let base = guest::memory(caller)?.base();
     let regions = &mut caller.data_mut().regions;
     // SAFETY: `base` is the memory of the instance whose store holds these regions, and `grow`
     // gave them only ranges that this memory was grown by. Host calls hold no reference into it.
@@ -96,14 +96,17 @@ fn try_map(
 /// Grows the memory for the host; `false` when it cannot.
 fn grow(caller: &mut Caller<'_, InstanceState>, bytes: u64) -> wasmtime::Result<bool> {
     let Some(len) = InstanceRegions::pages(bytes) else { return Ok(false) };
-    let memory = guest::memory(caller)?;
+    let own = caller.data().thread.is_none().then(|| guest::own_memory(caller)).transpose()?;
     caller.data_mut().growth.for_region(true);
-    let grown = memory.grow(caller.as_context_mut(), len / PAGE);
+    let grown = match own {
+        Some(memory) => memory.grow(caller.as_context_mut(), len / PAGE).ok(),
+        None => threads::imports::grow(caller.data_mut(), len / PAGE),
+    };
     caller.data_mut().growth.for_region(false);
-    let Ok(pages) = grown else { return Ok(false) };
+    let Some(pages) = grown else { return Ok(false) };
     let start = pages * PAGE;
     caller.data_mut().regions.grown(start..start + len);
-    let size = memory.data_size(&*caller);
+    let size = guest::memory(caller)?.size;
     if let Some(door) = &caller.data().door {
         // SAFETY: the memory has just grown to this size, and never shrinks.
         unsafe { door.grown(size) };
@@ -147,10 +150,17 @@ where
     R: wasmtime::WasmResults + Sync,
 {
     enter(caller)?;
-    // A failure ends the call, and with it the count.
-    let result = function.call_async(caller.as_context_mut(), params).await?;
+    // It may wait for a lock of its own that another thread has, which needs the resources to go on.
+    caller.data_mut().release();
+    let result = function.call_async(caller.as_context_mut(), params).await;
+    back(caller).await;
+    result
+}
+
+/// The guest is back from a callback, whatever came of it.
+async fn back(caller: &mut Caller<'_, InstanceState>) {
     caller.data_mut().callbacks -= 1;
-    Ok(result)
+    caller.data_mut().hold().await;
 }
 
 /// Calls a function of the guest within its host call, whatever its type. An error ends the call.
@@ -161,9 +171,10 @@ pub async fn call_back_any(
     results: &mut [Val],
 ) -> wasmtime::Result<()> {
     enter(caller)?;
-    function.call_async(caller.as_context_mut(), params, results).await?;
-    caller.data_mut().callbacks -= 1;
-    Ok(())
+    caller.data_mut().release();
+    let result = function.call_async(caller.as_context_mut(), params, results).await;
+    back(caller).await;
+    result
 }
 
 fn function<P, R>(caller: &mut Caller<'_, InstanceState>, name: &str) -> Option<TypedFunc<P, R>>

@@ -31,7 +31,7 @@ pub mod wasi;
 
 use wasmtime::{Engine, Linker};
 
-use crate::instance::InstanceState;
+use crate::instance::{InstanceState, threads};
 
 /// The whole interface, for modules of this engine.
 pub fn linker(engine: &Engine) -> wasmtime::Result<Linker<InstanceState>> {
@@ -42,6 +42,7 @@ pub fn linker(engine: &Engine) -> wasmtime::Result<Linker<InstanceState>> {
     libraries::add(&mut linker)?;
     sockets::add(&mut linker)?;
     state::add(&mut linker)?;
+    threads::imports::add(&mut linker)?;
     file_calls::add(&mut linker)?;
     faasm_compat::calls::add(&mut linker)?;
     faasm_compat::state::add(&mut linker)?;

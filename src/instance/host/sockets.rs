@@ -2,7 +2,6 @@
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6};
 use std::sync::Arc;
-use std::time::Duration;
 
 use rustix::io::Errno;
 use rustix::net::Shutdown;
@@ -12,12 +11,12 @@ use super::wasi::descriptors::{OpenDescriptor, OpenFile};
 use super::wasi::streams::MAX_BUFFERS;
 use super::wasi::{WasiFailure, WasiResult, answer};
 use super::{guest, socket_options, waits, wasi};
-use crate::instance::InstanceState;
 use crate::instance::network::errors::number;
 use crate::instance::network::guest::{NameLookup, NetworkRefusal};
 use crate::instance::network::resolve;
 use crate::instance::network::rules::{NetworkProtocol, plain_name};
-use crate::instance::network::socket::{GuestSocket, SocketEvent};
+use crate::instance::network::socket::GuestSocket;
+use crate::instance::{CallResources, InstanceState};
 
 const MODULE: &str = "faasm";
 /// Bytes of an address as guests have it: 16 of the address, 4 of its scope, 2 of the port, the version of IP (4, 6
@@ -194,17 +193,6 @@ fn failed(error: Errno) -> WasiFailure {
     number(error).into()
 }
 
-/// Waits until one of these sockets is ready for its event, for so long at most; whether one is.
-pub async fn one_comes(
-    caller: &mut SocketCaller<'_>,
-    asked: &[(Arc<GuestSocket>, SocketEvent)],
-    within: Duration,
-) -> bool {
-    let ready = asked.iter().map(|(socket, event)| Box::pin(socket.wait_ready(*event)));
-    let first = tokio::time::timeout(within, futures_util::future::select_all(ready));
-    waits::away(caller, first).await.is_ok()
-}
-
 /// The socket that has this descriptor.
 fn find(caller: &mut SocketCaller<'_>, fd: u32) -> Result<Arc<GuestSocket>, Errno> {
     let open = wasi::of(caller).table.get(fd).map_err(|_| Errno::BADF)?;
@@ -258,7 +246,7 @@ fn open(mut caller: SocketCaller<'_>, version: u32, protocol: u32) -> i32 {
         return -number(Errno::AFNOSUPPORT);
     }
     begin(&mut caller);
-    let InstanceState { network, wasi, .. } = caller.data_mut();
+    let CallResources { network, wasi, .. } = &mut **caller.data_mut();
     let opened = network.open(protocol, version == 6).and_then(|socket| {
         let open = OpenFile::new(OpenDescriptor::Socket(Arc::new(socket)), 0, 0);
         wasi.table.add(open, 0).map_err(|_| Errno::MFILE)

@@ -297,7 +297,7 @@ pub async fn resting<T>(
     if let std::task::Poll::Ready(done) = futures_util::poll!(wait.as_mut()) {
         return done;
     }
-    let _away = AwayGuard::begin(caller.data().host.clone());
+    let _away = AwayGuard::of(caller.data());
     calls::waiting(caller, wait).await
 }
 
@@ -461,6 +461,11 @@ pub async fn lock(
     mode: LockMode,
     limit: Option<Duration>,
 ) -> Result<(), Errno> {
+    if let Some(thread) = &caller.data().thread {
+        let (group, id, host) = (thread.group.clone(), thread.id, host(caller)?);
+        let taken = group.state_locks.lock(&*host, (key, reach), (mode, id), limit);
+        return resting(caller, Box::pin(taken)).await;
+    }
     if reach == LockReach::Node
         && let Some(taken) = caller.data_mut().views.host()?.try_lock(key, mode)
     {
@@ -477,6 +482,11 @@ pub async fn unlock(
     reach: LockReach,
     mode: LockMode,
 ) -> Result<(), Errno> {
+    if let Some(thread) = &caller.data().thread {
+        let (group, id, host) = (thread.group.clone(), thread.id, host(caller)?);
+        let released = group.state_locks.unlock(&*host, (key, reach), (mode, id));
+        return resting(caller, Box::pin(released)).await;
+    }
     if reach == LockReach::Node {
         return caller.data_mut().views.host()?.unlock_here(key, mode);
     }

@@ -30,7 +30,7 @@ impl GuestKey {
         caller: &mut Caller<'_, InstanceState>,
         at: u32,
     ) -> wasmtime::Result<Option<Self>> {
-        let size = guest::memory(caller)?.data_size(&*caller);
+        let size = guest::memory(caller)?.size;
         let room = size.saturating_sub(at as usize).min(MAX_KEY);
         let mut bytes = [0; MAX_KEY];
         if let Some(bytes) = bytes.get_mut(..room.max(1)) {

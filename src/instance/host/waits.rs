@@ -17,6 +17,11 @@ impl AwayGuard {
         host.waiting();
         Self(host)
     }
+
+    /// For a wait of this instance. That of a thread is none of its call, whose scheduler knows when all wait.
+    pub fn of(state: &InstanceState) -> Option<Self> {
+        state.thread.is_none().then(|| Self::begin(state.host.clone()))
+    }
 }
 
 impl Drop for AwayGuard {
@@ -25,8 +30,9 @@ impl Drop for AwayGuard {
     }
 }
 
-/// Waits for something that is not there yet; the call's slot is free meanwhile.
+/// Waits for something that is not there yet; the call's slot is free meanwhile, and other threads have its
+/// resources.
 pub async fn away<T>(caller: &mut Caller<'_, InstanceState>, wait: impl Future<Output = T>) -> T {
-    let _away = AwayGuard::begin(caller.data().host.clone());
+    let _away = AwayGuard::of(caller.data());
     calls::waiting(caller, wait).await
 }

@@ -32,7 +32,7 @@ use super::host::calls::waiting;
 use super::host::guest;
 use super::host::waits::away;
 use super::loader::ModuleLoader;
-use super::module::ReadyModule;
+use super::module::{ReadyModule, shared_memory};
 use crate::budget::ByteBudget;
 use crate::id::BlobHash;
 
@@ -44,6 +44,10 @@ pub const MAX_ALL: u32 = 8_192;
 pub const MAX_SIZE: usize = 64 << 20;
 /// A library of more bytes is hashed apart from the guests.
 const LONG: usize = 256 << 10;
+
+/// Each thread has a function table of its own, and would lack what a library adds to another's.
+const WITH_THREADS: &str = "a program that was built with -pthread or -fopenmp cannot load libraries; \
+                            link the library into it, or build it without threads";
 
 /// What went wrong, for `dlerror`; or an error that ends the call.
 pub type LibraryResult<T> = wasmtime::Result<Result<T, String>>;
@@ -109,6 +113,11 @@ impl LoadedLibraries {
             values: 0,
             said: String::new(),
         }
+    }
+
+    /// For another thread of the same call.
+    pub fn sibling(&self) -> Self {
+        Self::new(self.modules.clone(), self.places.clone())
     }
 
     /// What a library says that it needs.
@@ -177,6 +186,9 @@ impl Drop for LoadedLibraries {
 
 /// Compiles a library, unless it is compiled here already, and returns its number. Nothing of it runs yet.
 pub async fn load(caller: &mut Caller<'_, InstanceState>, bytes: Vec<u8>) -> LibraryResult<usize> {
+    if caller.data().thread.is_some() {
+        return Ok(Err(WITH_THREADS.into()));
+    }
     let needs = match LibraryNeeds::of(&bytes) {
         Ok(needs) => needs,
         Err(why) => return Ok(Err(why)),
@@ -190,6 +202,9 @@ pub async fn load(caller: &mut Caller<'_, InstanceState>, bytes: Vec<u8>) -> Lib
             Err(error) => return Ok(Err(error.to_string())),
         },
     };
+    if shared_memory(&module.module).is_some() {
+        return Ok(Err("it was built with -pthread or -fopenmp; build it without".into()));
+    }
     let own = module.module.resources_required();
     if own.num_memories > 0 || own.num_tables > 0 {
         return Ok(Err("it has a memory or a function table of its own".into()));

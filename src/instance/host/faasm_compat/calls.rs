@@ -79,7 +79,7 @@ fn add_small(linker: &mut Linker<InstanceState>, module: &str) -> wasmtime::Resu
             },
         )?;
     }
-    // An instance has one thread, and stays where it is: nothing is shared, merged or moved.
+    // An instance stays where it is: nothing is merged or moved. With threads the SDK has the critical section.
     linker.func_wrap(module, "__faasm_sm_critical_local", || {})?;
     linker.func_wrap(module, "__faasm_sm_critical_local_end", || {})?;
     linker.func_wrap(

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use wasmtime::{Caller, Linker};
 
 use super::descriptors::{OpenDescriptor, OpenFile, rights};
@@ -27,6 +28,8 @@ struct PipeBytes {
 /// One end of a pipe.
 pub struct PipeEnd {
     pipe: Arc<Mutex<PipeBytes>>,
+    /// Told of each change, for threads that wait.
+    changed: Arc<Notify>,
     writes: bool,
 }
 
@@ -35,6 +38,7 @@ impl Drop for PipeEnd {
         if let Some(open) = self.pipe.lock().open.get_mut(usize::from(self.writes)) {
             *open = false;
         }
+        self.changed.notify_waiters();
     }
 }
 
@@ -42,10 +46,11 @@ impl PipeEnd {
     /// Both ends of a new pipe.
     fn both() -> [Self; 2] {
         let pipe = Arc::new(Mutex::new(PipeBytes { bytes: VecDeque::new(), open: [true; 2] }));
-        [false, true].map(|writes| Self { pipe: pipe.clone(), writes })
+        let changed = Arc::new(Notify::new());
+        [false, true].map(|writes| Self { pipe: pipe.clone(), changed: changed.clone(), writes })
     }
 
-    /// Takes bytes out. An instance has one thread: nothing comes while it waits.
+    /// Takes bytes out, as many as there are.
     pub fn read(&self, into: &mut [u8]) -> WasiResult<usize> {
         let mut pipe = self.pipe.lock();
         if pipe.bytes.is_empty() && pipe.open[1] {
@@ -53,6 +58,8 @@ impl PipeEnd {
         }
         let count = pipe.bytes.len().min(into.len());
         into.iter_mut().zip(pipe.bytes.drain(..count)).for_each(|(into, byte)| *into = byte);
+        drop(pipe);
+        self.changed.notify_waiters();
         Ok(count)
     }
 
@@ -66,6 +73,8 @@ impl PipeEnd {
             _ => {
                 let count = bytes.len().min(room);
                 pipe.bytes.extend(bytes.iter().take(count));
+                drop(pipe);
+                self.changed.notify_waiters();
                 Ok(count)
             }
         }
@@ -73,12 +82,33 @@ impl PipeEnd {
 
     /// Bytes that can be read, or written, at once; `None` if there are none.
     pub fn ready(&self) -> Option<u64> {
+        let (bytes, is_over) = self.room();
+        (bytes > 0 || is_over).then_some(bytes as u64)
+    }
+
+    /// Whether so many bytes can, or the other end is closed.
+    pub fn passes(&self, wanted: usize) -> bool {
+        let (bytes, is_over) = self.room();
+        bytes >= wanted || is_over
+    }
+
+    /// Waits until that is so.
+    pub async fn comes(&self, wanted: usize) {
+        loop {
+            let changed = self.changed.notified();
+            if self.passes(wanted) {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    fn room(&self) -> (usize, bool) {
         let pipe = self.pipe.lock();
-        let (bytes, is_over) = match self.writes {
+        match self.writes {
             true => (MAX_PIPE - pipe.bytes.len(), !pipe.open[0]),
             false => (pipe.bytes.len(), !pipe.open[1]),
-        };
-        (bytes > 0 || is_over).then_some(bytes as u64)
+        }
     }
 }
 

@@ -34,11 +34,13 @@ const ACCESSED_NOW: u32 = 2;
 const MODIFIED: u32 = 4;
 const MODIFIED_NOW: u32 = 8;
 
-/// Waits for something about files; the call's slot is free if it takes long.
+/// Waits for something about files; the call's slot is free if it takes long. A thread keeps the call's resources:
+/// what it does to a descriptor and its place is one step for the others.
 pub async fn wait<T>(caller: &mut Caller<'_, InstanceState>, wait: impl Future<Output = T>) -> T {
     let mut wait = std::pin::pin!(wait);
     match poll!(wait.as_mut()) {
         std::task::Poll::Ready(done) => done,
+        std::task::Poll::Pending if caller.data().thread.is_some() => wait.await,
         std::task::Poll::Pending => waits::away(caller, wait).await,
     }
 }

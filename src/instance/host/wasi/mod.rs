@@ -21,7 +21,7 @@ pub(super) mod process;
 pub(super) mod stdout;
 pub(super) mod streams;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::task::JoinHandle;
@@ -30,7 +30,6 @@ use wasmtime::{Caller, Linker};
 use crate::files::TreeMount;
 use crate::instance::InstanceState;
 use crate::instance::files::{InstanceFiles, SpaceFile};
-use crate::instance::guest_clock::UserClock;
 use crate::wire::function::FunctionSettings;
 use descriptors::DescriptorTable;
 pub use errors::{WasiFailure, WasiResult, answer, errno};
@@ -69,8 +68,6 @@ pub struct WasiState {
     told: usize,
     /// Its locks on files.
     pub locks: HeldLocks,
-    /// Its clocks, once they were read.
-    pub clock: OnceLock<UserClock>,
 }
 
 /// The locks on files that an instance may have.
@@ -110,7 +107,6 @@ impl WasiState {
             unsent: Vec::new(),
             told: 0,
             locks: HeldLocks::default(),
-            clock: OnceLock::new(),
         }
     }
 

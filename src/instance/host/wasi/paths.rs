@@ -242,7 +242,7 @@ fn made(caller: &mut Caller<'_, InstanceState>, entry: MadeEntry) -> WasiResult<
         MadeKind::Device(device) => return Ok(OpenDescriptor::Device(device)),
         MadeKind::Text(text) => text,
     };
-    let memory = guest::memory(caller)?.data_size(&*caller) as u64;
+    let memory = guest::memory(caller)?.size as u64;
     let state = caller.data();
     let facts = TextFacts {
         memory,

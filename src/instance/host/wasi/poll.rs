@@ -3,15 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{BoxFuture, select_all};
 use wasmtime::{Caller, Linker};
 
-use super::descriptors::{OpenDescriptor, rights};
+use super::copies::PipeEnd;
+use super::descriptors::{OpenDescriptor, OpenFile, rights};
 use super::errors::{WasiFailure, WasiResult, errno};
 use super::process::clock;
 use super::{MODULE, of, streams};
 use crate::instance::InstanceState;
 use crate::instance::files::made::DeviceFile;
-use crate::instance::host::{guest, sockets, waits};
+use crate::instance::host::{guest, waits};
 use crate::instance::network::socket::{GuestSocket, SocketEvent};
 
 /// Most events waited for at once.
@@ -72,8 +74,8 @@ async fn poll(
     let asked: Vec<_> = bytes.chunks_exact(SUBSCRIPTION).map(PollSubscription::parse).collect();
     let (found, awaited) = ready(caller, &asked);
     let first = asked.iter().filter_map(|asked| asked.left(caller.data())).min();
-    if found.is_empty() && !awaited.sockets.is_empty() {
-        if wait_for_sockets(caller, &awaited, first).await {
+    if found.is_empty() && !(awaited.sockets.is_empty() && awaited.pipes.is_empty()) {
+        if wait_for_streams(caller, &awaited, first).await {
             return Ok(ready(caller, &asked).0);
         }
     } else if awaited.stdin {
@@ -92,9 +94,9 @@ async fn poll(
     Ok(passed.map(|asked| asked.event(errno::SUCCESS)).collect())
 }
 
-/// Waits for the events of sockets, and for stdin if that is read, too, until the first clock's time; whether one
+/// Waits for the events of sockets and pipes, and for stdin if that is read, too, until the first clock's time; whether one
 /// came.
-async fn wait_for_sockets(
+async fn wait_for_streams(
     caller: &mut Caller<'_, InstanceState>,
     awaited: &Awaited,
     first: Option<Duration>,
@@ -106,8 +108,8 @@ async fn wait_for_sockets(
             return false;
         }
         let turn = if awaited.stdin { left.min(TURN) } else { left };
-        let comes = sockets::one_comes(caller, &awaited.sockets, turn).await;
-        if comes && awaited.sockets.iter().any(|(socket, event)| socket.is_ready(*event)) {
+        let comes = waits::away(caller, tokio::time::timeout(turn, awaited.one_comes())).await;
+        if comes.is_ok() && awaited.one_is_ready() {
             return true;
         }
         if awaited.stdin && streams::stdin_comes(caller, Some(Duration::ZERO)).await {
@@ -127,6 +129,33 @@ async fn sleep(caller: &mut Caller<'_, InstanceState>, time: Duration) {
 struct Awaited {
     stdin: bool,
     sockets: Vec<(Arc<GuestSocket>, SocketEvent)>,
+    pipes: Vec<Arc<OpenFile>>,
+}
+
+impl Awaited {
+    fn pipes(&self) -> impl Iterator<Item = &PipeEnd> {
+        self.pipes.iter().filter_map(|open| match &open.what {
+            OpenDescriptor::Pipe(pipe) => Some(pipe),
+            _ => None,
+        })
+    }
+
+    /// Waits until a socket or a pipe is ready; there must be one.
+    async fn one_comes(&self) {
+        let mut all: Vec<BoxFuture<'_, ()>> = Vec::new();
+        for (socket, event) in &self.sockets {
+            all.push(Box::pin(socket.wait_ready(*event)));
+        }
+        for pipe in self.pipes() {
+            all.push(Box::pin(pipe.comes(1)));
+        }
+        select_all(all).await;
+    }
+
+    fn one_is_ready(&self) -> bool {
+        self.sockets.iter().any(|(socket, event)| socket.is_ready(*event))
+            || self.pipes().any(|pipe| pipe.passes(1))
+    }
 }
 
 /// Events that need no waiting: streams, clocks that passed, and errors. Also what is still to come.
@@ -148,7 +177,11 @@ fn ready(
                 Ok(Readiness::Now(bytes)) => events.push(asked.ready(bytes)),
                 Ok(Readiness::Stdin) => awaited.stdin = true,
                 Ok(Readiness::Socket(socket, event)) => awaited.sockets.push((socket, event)),
-                Ok(Readiness::Never) => {}
+                Ok(Readiness::Pipe(open)) if caller.data().thread.is_some() => {
+                    awaited.pipes.push(open);
+                }
+                // No other thread can do that.
+                Ok(Readiness::Pipe(_)) => {}
                 Err(WasiFailure::Errno(error)) => events.push(asked.event(error)),
                 Err(WasiFailure::Trap(_)) => events.push(asked.event(errno::INVAL)),
             },
@@ -166,8 +199,8 @@ enum Readiness {
     Stdin,
     /// When this has come to a socket.
     Socket(Arc<GuestSocket>, SocketEvent),
-    /// Not while the instance, which has one thread, waits.
-    Never,
+    /// When the other end of this pipe is used.
+    Pipe(Arc<OpenFile>),
 }
 
 fn readiness(
@@ -193,7 +226,9 @@ fn readiness(
         OpenDescriptor::File(file) if !write => {
             Readiness::Now(file.copy.len().saturating_sub(open.state.lock().at))
         }
-        OpenDescriptor::Pipe(pipe) => pipe.ready().map_or(Readiness::Never, Readiness::Now),
+        OpenDescriptor::Pipe(pipe) => {
+            pipe.ready().map_or_else(|| Readiness::Pipe(open.clone()), Readiness::Now)
+        }
         OpenDescriptor::Socket(socket) => {
             let event = if write { SocketEvent::Writable } else { SocketEvent::Readable };
             match socket.is_ready(event) {

@@ -42,19 +42,26 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
 /// The time of a clock in nanoseconds, as fine as the function may know it; `None` for a clock that is not
 /// offered.
 pub fn clock(state: &InstanceState, id: u32) -> Option<u64> {
-    let clock = state.wasi.clock.get_or_init(|| state.host.clock());
+    let clock = state.clock.get_or_init(|| state.host.clock());
     let time = match id {
         0 => clock.real(),
         1 => clock.monotonic(),
-        // Of the process, and of its only thread.
-        2 | 3 => u64::try_from(state.control.ran().as_nanos()).unwrap_or(u64::MAX),
+        // Of the process, and of the thread.
+        2 | 3 => {
+            let ran = match (&state.thread, id) {
+                (None, _) => state.control.ran(),
+                (Some(thread), 2) => state.control.ran() + thread.this_turn(),
+                (Some(thread), _) => thread.ran(),
+            };
+            u64::try_from(ran.as_nanos()).unwrap_or(u64::MAX)
+        }
         _ => return None,
     };
     Some(time - time % resolution(state))
 }
 
 fn resolution(state: &InstanceState) -> u64 {
-    state.wasi.settings.clock_resolution_ns.max(1)
+    state.call.entry.settings.clock_resolution_ns.max(1)
 }
 
 fn args_sizes_get(mut caller: Caller<'_, InstanceState>, count: u32, size: u32) -> Result {

@@ -6,7 +6,7 @@ use crate::instance::{GuestStop, InstanceState};
 /// Takes what the guest writes to stdout. Past the limit of where it goes the call is over.
 pub fn write(state: &mut InstanceState, bytes: &[u8]) -> Result<(), GuestStop> {
     // What ranks print is the log of their job, which `faasm mpirun` writes to its own stdout.
-    let Some(printed) = state.wasi.printed.as_mut().filter(|_| state.mpi.is_none()) else {
+    let Some(printed) = state.wasi.printed.as_ref().filter(|_| state.mpi.is_none()) else {
         return state.write_log(bytes);
     };
     if (printed.len() + bytes.len()) as u64 > state.limits.output {
@@ -21,7 +21,7 @@ pub fn write(state: &mut InstanceState, bytes: &[u8]) -> Result<(), GuestStop> {
         let detail = "the node has no memory left for the function's stdout";
         return Err(CallError::new(Errno::NoMem, detail).into());
     }
-    printed.extend_from_slice(bytes);
+    state.wasi.printed.get_or_insert_default().extend_from_slice(bytes);
     Ok(())
 }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use rand::RngCore;
 use wasmtime::{Caller, Linker};
 
+use super::copies::PipeEnd;
 use super::descriptors::{OpenDescriptor, OpenFile, flags, rights};
 use super::errors::{WasiFailure, WasiResult, answer, errno};
 use super::files::wait;
@@ -23,6 +24,8 @@ pub const MAX_BUFFERS: u32 = 1024;
 const MAX_BYTES: u32 = i32::MAX as u32;
 /// Bytes copied before the others of this worker have their turn: some 50 µs.
 const PIECE: u32 = 128 << 10;
+/// Most bytes that go into a pipe in one piece, as on Linux.
+const PIPE_BUF: usize = 4096;
 /// How long the first question for what is on stdin may take, also for a program that does not wait.
 const ANSWER: Duration = Duration::from_millis(10);
 
@@ -152,6 +155,7 @@ async fn read(
             return Err(errno::SPIPE.into());
         }
         OpenDescriptor::Device(DeviceFile::Input) => more_stdin(caller).await,
+        OpenDescriptor::Pipe(pipe) => drop(pipe_comes(caller, &open, pipe, 1).await),
         _ => {}
     }
     let mut bytes = std::mem::take(&mut of(caller).buffer);
@@ -313,7 +317,9 @@ async fn write_piece(
             wait(caller, mount.append_file(copy, bytes)).await?;
             return Ok((copy.len(), bytes.len()));
         }
-        (OpenDescriptor::Pipe(pipe), _) => return Ok((0, pipe.write(bytes)?)),
+        (OpenDescriptor::Pipe(pipe), _) => {
+            return Ok((0, write_pipe(caller, open, pipe, bytes).await?));
+        }
         (OpenDescriptor::Device(DeviceFile::Stdout), _) => {
             stdout::write(caller.data_mut(), bytes).map_err(wasmtime::Error::new)?;
         }
@@ -326,6 +332,45 @@ async fn write_piece(
         _ => return Err(errno::BADF.into()),
     }
     Ok((end, bytes.len()))
+}
+
+/// Waits until so many bytes can pass an end of a pipe, or its other end is closed. `false` if it does not wait:
+/// its flags say so, or there is no other thread that could change anything.
+async fn pipe_comes(
+    caller: &mut Caller<'_, InstanceState>,
+    open: &OpenFile,
+    pipe: &PipeEnd,
+    bytes: usize,
+) -> bool {
+    if caller.data().thread.is_none() || open.state.lock().flags & flags::NONBLOCK != 0 {
+        return false;
+    }
+    // Another thread may have been there before this one has the call's resources again.
+    while !pipe.passes(bytes) {
+        waits::away(caller, pipe.comes(bytes)).await;
+    }
+    true
+}
+
+/// Writes into a pipe; a thread waits until all is in it. What is short is not parted.
+async fn write_pipe(
+    caller: &mut Caller<'_, InstanceState>,
+    open: &OpenFile,
+    pipe: &PipeEnd,
+    bytes: &[u8],
+) -> WasiResult<usize> {
+    let mut done = 0;
+    while let Some(rest) = bytes.get(done..).filter(|rest| !rest.is_empty()) {
+        let waits = pipe_comes(caller, open, pipe, rest.len().min(PIPE_BUF)).await;
+        match pipe.write(rest) {
+            Err(_) if done > 0 => break,
+            written => done += written?,
+        }
+        if !waits {
+            break;
+        }
+    }
+    Ok(done)
 }
 
 /// Moves the descriptor's place, and tells the guest.
@@ -362,24 +407,31 @@ fn seek(
 
 /// Waits for what comes on stdin next, once all before it was read.
 async fn more_stdin(caller: &mut Caller<'_, InstanceState>) {
-    let Some(mut ahead) = ask_ahead(caller) else { return };
-    // A question that failed has no answer: the job is over then.
-    let more = waits::away(caller, &mut ahead.0).await.unwrap_or_default();
-    came(caller, more);
+    // Another thread may have read what came.
+    while let Some((at, mut ahead)) = ask_ahead(caller) {
+        // A question that failed has no answer: the job is over then.
+        let more = waits::away(caller, &mut ahead.0).await.unwrap_or_default();
+        came(caller, at, more);
+    }
 }
 
-/// Asks for what comes on stdin next, or takes the question that was asked; `None` when a read needs not
-/// wait for it.
-fn ask_ahead(caller: &mut Caller<'_, InstanceState>) -> Option<Ahead> {
+/// Asks for what comes on stdin next, or takes the question that was asked, with the byte that it is about;
+/// `None` when a read needs not wait for it.
+fn ask_ahead(caller: &mut Caller<'_, InstanceState>) -> Option<(u64, Ahead)> {
     let state = caller.data_mut();
     let at = state.typed.filter(|_| state.stdin.is_empty())?;
     let host = state.host.clone();
     let ask = || Ahead(tokio::spawn(async move { host.typed(at).await }));
-    Some(state.wasi.ahead.take().unwrap_or_else(ask))
+    Some((at, state.wasi.ahead.take().unwrap_or_else(ask)))
 }
 
-fn came(caller: &mut Caller<'_, InstanceState>, more: Bytes) {
+fn came(caller: &mut Caller<'_, InstanceState>, at: u64, more: Bytes) {
     let state = caller.data_mut();
+    // Another thread had the same answer first.
+    if state.typed != Some(at) {
+        return;
+    }
+    state.wasi.ahead = None;
     state.typed = state.typed.filter(|_| !more.is_empty()).map(|at| at + more.len() as u64);
     state.stdin = more;
 }
@@ -392,17 +444,18 @@ pub fn stdin_waits(state: &InstanceState) -> bool {
 /// Waits until stdin can be read without waiting, for so long at most; whether it can.
 pub async fn stdin_comes(caller: &mut Caller<'_, InstanceState>, within: Option<Duration>) -> bool {
     let is_new = caller.data().wasi.ahead.is_none();
-    let Some(mut ahead) = ask_ahead(caller) else { return true };
+    let Some((at, mut ahead)) = ask_ahead(caller) else { return true };
     // Who never waits must see what has come, too, and asks again and again.
     let least = if is_new { ANSWER } else { Duration::ZERO };
     let within = within.map_or(MAX_SLEEP, |within| within.clamp(least, MAX_SLEEP));
     match waits::away(caller, tokio::time::timeout(within, &mut ahead.0)).await {
         Ok(more) => {
-            came(caller, more.unwrap_or_default());
+            came(caller, at, more.unwrap_or_default());
             true
         }
         Err(_) => {
-            caller.data_mut().wasi.ahead = Some(ahead);
+            let state = caller.data_mut();
+            state.wasi.ahead = Some(ahead).filter(|_| state.typed == Some(at));
             false
         }
     }

@@ -16,7 +16,7 @@ use futures_util::FutureExt;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
-pub use user::{serve, serve_job};
+pub use user::{UserOpWaiters, serve, serve_job};
 
 use super::p2p::{RequestEntry, Restartable};
 use crate::mpi::coll::combine::UserOp;
@@ -89,6 +89,8 @@ pub struct CollectiveCalls {
     pub ops: HandleTable<UserOp>,
     /// Where collectives ask for those.
     pub queue: Arc<UserOpQueue>,
+    /// Who waits for that.
+    pub waiters: Arc<UserOpWaiters>,
     /// Why the rank must end, once an operation could not return.
     pub ended: Option<MpiError>,
     /// Collectives under way.
@@ -99,8 +101,8 @@ pub struct CollectiveCalls {
 
 impl Default for CollectiveCalls {
     fn default() -> Self {
-        let (queue, tasks) = (Arc::default(), Vec::new());
-        Self { ops: HandleTable::new(6), queue, ended: None, tasks, crowd: 64 }
+        let (queue, waiters, tasks) = (Arc::default(), Arc::default(), Vec::new());
+        Self { ops: HandleTable::new(6), queue, waiters, ended: None, tasks, crowd: 64 }
     }
 }
 

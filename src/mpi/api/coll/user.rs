@@ -1,16 +1,52 @@
 //! Calls of the program's operations. Operands are laid out in memory of the program as their type
 //! says, which its function is given with them.
 
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+
+use parking_lot::Mutex;
 use wasmtime::Val;
 
 use crate::mpi::api::types;
 use crate::mpi::coll::buffers::{extent_of, pack, unpack};
 use crate::mpi::coll::combine::{Combiner, UserOp};
-use crate::mpi::coll::queue::UserOpJob;
+use crate::mpi::coll::queue::{UserOpJob, UserOpQueue};
 use crate::mpi::constants as c;
 use crate::mpi::context::CallContext;
 use crate::mpi::engine::MemorySpan;
 use crate::mpi::error::{MpiError, Result};
+use crate::wire::function::FunctionSettings;
+
+/// The threads of a rank that would call an operation while they wait. All are woken for one, since any of them may
+/// have gone on since.
+#[derive(Debug, Default)]
+pub struct UserOpWaiters(Mutex<Vec<Waker>>);
+
+/// Most that are remembered; with more, all are woken, and those that still wait come again.
+const MOST_WAITERS: usize = 2 * FunctionSettings::MAX_THREADS as usize;
+
+impl UserOpWaiters {
+    /// Takes a job; else has the task woken when there is one.
+    pub fn poll(self: &Arc<Self>, queue: &UserOpQueue, context: &Context<'_>) -> Poll<UserOpJob> {
+        let mut wakers = self.0.lock();
+        if !wakers.iter().any(|known| known.will_wake(context.waker())) {
+            wakers.push(context.waker().clone());
+        }
+        let is_crowded = wakers.len() > MOST_WAITERS;
+        drop(wakers);
+        if is_crowded {
+            self.wake_by_ref();
+        }
+        queue.poll(&Context::from_waker(&Waker::from(self.clone())))
+    }
+}
+
+impl Wake for UserOpWaiters {
+    fn wake(self: Arc<Self>) {
+        let wakers = std::mem::take(&mut *self.0.lock());
+        wakers.into_iter().for_each(Waker::wake);
+    }
+}
 
 /// Calls what collectives under way have asked for. For calls that look at requests.
 pub async fn serve(cx: &mut CallContext<'_>) {

@@ -58,6 +58,8 @@ fn environment(cx: &mut CallContext<'_>) -> InfoHints {
     let size = cx.rank().endpoint.size().to_string();
     let threads = match cx.rank().env.threads {
         c::MPI_THREAD_FUNNELED => "MPI_THREAD_FUNNELED",
+        c::MPI_THREAD_SERIALIZED => "MPI_THREAD_SERIALIZED",
+        c::MPI_THREAD_MULTIPLE => "MPI_THREAD_MULTIPLE",
         _ => "MPI_THREAD_SINGLE",
     };
     let state = cx.state();

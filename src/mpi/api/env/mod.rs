@@ -42,6 +42,8 @@ pub struct EnvironmentCalls {
     pub aligned: std::collections::BTreeMap<u32, u32>,
     /// The level of threads that was agreed on.
     pub threads: i32,
+    /// The thread that called `MPI_Init`, in a program with threads.
+    pub main_thread: Option<u32>,
     /// Failed ranks that were acknowledged, by the communicator's context.
     pub acknowledged: std::collections::BTreeMap<u64, Vec<u32>>,
 }

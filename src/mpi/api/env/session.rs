@@ -102,7 +102,8 @@ fn finalize(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 
 fn get_info(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let mut hints = cx.rank().env.sessions.get(args.i32(0))?.hints.clone();
-    hints.insert(b"thread_level".to_vec(), b"MPI_THREAD_SINGLE".to_vec());
+    let level = if cx.thread().is_some() { "MPI_THREAD_MULTIPLE" } else { "MPI_THREAD_SINGLE" };
+    hints.insert(b"thread_level".to_vec(), level.into());
     let handle = info::insert(cx.rank(), hints)?;
     cx.memory().write_i32(args.ptr(1), handle)
 }

@@ -70,7 +70,7 @@ fn init(cx: &mut CallContext<'_>, _args: &CallArguments) -> Result<()> {
     begin(cx, c::MPI_THREAD_SINGLE)
 }
 
-/// There are no threads in a function, so more than `MPI_THREAD_FUNNELED` is never given.
+/// A program with threads is given what it asks for; one without, `MPI_THREAD_FUNNELED` at most.
 fn init_thread(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let required = args.i32(2);
     let known = [
@@ -82,17 +82,23 @@ fn init_thread(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     if !known.contains(&required) {
         return error(c::MPI_ERR_ARG, format!("{required} is no level of threads"));
     }
-    let provided = required.min(c::MPI_THREAD_FUNNELED);
+    let provided = required.min(most_threads(cx));
     cx.memory().write_i32(args.ptr(3), provided)?;
     begin(cx, provided)
 }
 
+/// The highest level of threads that a program can be given.
+fn most_threads(cx: &CallContext<'_>) -> i32 {
+    if cx.thread().is_some() { c::MPI_THREAD_MULTIPLE } else { c::MPI_THREAD_FUNNELED }
+}
+
 fn begin(cx: &mut CallContext<'_>, threads: i32) -> Result<()> {
+    let main_thread = cx.thread();
     let rank = cx.rank();
     match rank.phase {
         InitPhase::Before => {
             rank.phase = InitPhase::Active;
-            rank.env.threads = threads;
+            (rank.env.threads, rank.env.main_thread) = (threads, main_thread);
             cx.state().host.rank_news(RankNews::Begun);
             Ok(())
         }
@@ -129,7 +135,8 @@ fn query_thread(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 }
 
 fn is_thread_main(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    cx.memory().write_i32(args.ptr(0), 1)
+    let is_main = cx.rank().env.main_thread.is_none_or(|main| cx.thread() == Some(main));
+    cx.memory().write_i32(args.ptr(0), is_main.into())
 }
 
 /// Ends the whole job, whatever the communicator: the standard asks for its processes at least.

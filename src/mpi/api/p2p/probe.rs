@@ -96,7 +96,7 @@ pub async fn mprobe(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()
         return give_nobody(cx, args.ptr(3), args.ptr(4));
     };
     loop {
-        // Another call of this rank cannot take it in between; a failure can.
+        // Another thread can take it in between, and so can a failure.
         wait(cx, &pattern).await?;
         if let Some((found, message)) = cx.rank().endpoint.take(&pattern) {
             return give(cx, &found, MatchedMessage { message, comm }, args.ptr(3), args.ptr(4));

@@ -15,8 +15,7 @@ use super::wait::{all_idle, first_done, gives_up, lists};
 pub async fn in_vain(cx: &mut CallContext<'_>, flag: u32) -> Result<()> {
     cx.memory().write_i32(flag, 0)?;
     super::super::coll::serve(cx).await;
-    let rank = cx.rank();
-    rank.polling.in_vain(&rank.endpoint).await;
+    cx.tested_in_vain().await;
     Ok(())
 }
 

@@ -1,0 +1,101 @@
+//! The imports for threads: those of wasi-threads and of module `faasm`, and the hooks that `rewrite` puts in.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use wasmtime::{AsContextMut, Caller, Linker, ResourceLimiter, Result};
+
+use super::futex::FutexValue;
+use super::group::ThreadGroup;
+use super::rewrite::HOOK_MODULE;
+use crate::instance::ending::ThreadExit;
+use crate::instance::host::wasi::errno;
+use crate::instance::memory::memfd::PAGE;
+use crate::instance::{GuestStop, InstanceState};
+
+type Guest<'a> = Caller<'a, InstanceState>;
+
+/// Adds those that any module may import. One without a shared memory has one thread.
+pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
+    linker.func_wrap("wasi", "thread-spawn", |caller: Guest<'_>, argument: i32| {
+        let state = caller.data();
+        let id = state.thread.as_ref().and_then(|thread| thread.group.spawn(state, argument));
+        id.map_or(-errno::AGAIN, u32::cast_signed)
+    })?;
+    linker.func_wrap("faasm", "thread_count", |caller: Guest<'_>| {
+        caller.data().thread.as_ref().map_or(1, |thread| thread.group.count)
+    })?;
+    linker.func_wrap("faasm", "thread_exit", |caller: Guest<'_>| -> Result<()> {
+        Err(match caller.data().thread {
+            Some(_) => wasmtime::Error::new(ThreadExit),
+            None => wasmtime::Error::new(GuestStop::Exit(0)),
+        })
+    })?;
+    Ok(())
+}
+
+/// Adds the hooks, for modules that were rewritten.
+pub fn add_hooks(linker: &mut Linker<InstanceState>) -> Result<()> {
+    linker.func_wrap_async(HOOK_MODULE, "enter", |mut caller, ()| {
+        Box::new(async move { caller.data_mut().hold().await })
+    })?;
+    linker.func_wrap(HOOK_MODULE, "leave", |mut caller: Guest<'_>| caller.data_mut().release())?;
+    linker.func_wrap_async(HOOK_MODULE, "wait32", |caller, (at, value, ns, offset)| {
+        Box::new(wait(caller, (address(at, offset), FutexValue::Narrow(value)), ns))
+    })?;
+    linker.func_wrap_async(HOOK_MODULE, "wait64", |caller, (at, value, ns, offset)| {
+        Box::new(wait(caller, (address(at, offset), FutexValue::Wide(value)), ns))
+    })?;
+    linker.func_wrap(HOOK_MODULE, "notify", |caller: Guest<'_>, at, most, offset| {
+        let group = group(caller.data())?;
+        Ok::<u32, _>(group.futexes.notify(&group.memory, address(at, offset), most)?)
+    })?;
+    linker.func_wrap_async(HOOK_MODULE, "grow", |mut caller, (pages,): (u32,)| {
+        Box::new(async move {
+            let state = caller.data_mut();
+            state.hold().await;
+            let before = grow(state, pages.into());
+            state.release();
+            before.and_then(|pages| i32::try_from(pages).ok()).unwrap_or(-1)
+        })
+    })?;
+    Ok(())
+}
+
+/// Grows the shared memory, within the limits of the call, whose resources the thread has; how many pages it had.
+pub fn grow(state: &mut InstanceState, pages: u64) -> Option<u64> {
+    let memory = state.thread.as_ref()?.group.memory.clone();
+    let bytes = |pages: u64| usize::try_from(pages.checked_mul(PAGE)?).ok();
+    let (now, most) = (memory.data_size(), memory.ty().maximum().and_then(bytes));
+    let desired = now.checked_add(bytes(pages)?)?;
+    state.growth.memory_growing(now, desired, most).ok()?.then(|| memory.grow(pages).ok())?
+}
+
+async fn wait(mut caller: Guest<'_>, expected: (u64, FutexValue), ns: i64) -> Result<i32> {
+    let group = group(caller.data())?.clone();
+    let limit = u64::try_from(ns).ok().map(Duration::from_nanos);
+    let mut waited = false;
+    let ended = {
+        let mut wait = std::pin::pin!(group.futexes.wait(&group.memory, expected, limit));
+        let watched = std::future::poll_fn(|context| {
+            let polled = wait.as_mut().poll(context);
+            waited |= polled.is_pending();
+            polled
+        });
+        watched.await?
+    };
+    if waited {
+        // The ticks that passed meanwhile were not its own.
+        caller.as_context_mut().set_epoch_deadline(1);
+    }
+    Ok(ended as i32)
+}
+
+fn address(at: u32, offset: u32) -> u64 {
+    u64::from(at) + u64::from(offset)
+}
+
+fn group(state: &InstanceState) -> Result<&Arc<ThreadGroup>> {
+    let group = state.thread.as_ref().map(|thread| &thread.group);
+    group.ok_or_else(|| wasmtime::Error::msg("the module has no threads"))
+}

@@ -1,0 +1,67 @@
+//! Copying a part of a module with some of its bytes replaced. Pure.
+
+use std::ops::Range;
+
+use wasm_encoder::Encode;
+use wasmparser::BinaryReader;
+use wasmtime::{Result, format_err};
+
+/// A copy in the making. Replacements come in the order of their places.
+pub struct ModulePatch<'a> {
+    wasm: &'a [u8],
+    /// What is still to be copied.
+    left: Range<usize>,
+    copy: Vec<u8>,
+}
+
+impl<'a> ModulePatch<'a> {
+    /// Of this range of a module.
+    pub fn new(wasm: &'a [u8], range: Range<usize>) -> Self {
+        Self { wasm, copy: Vec::with_capacity(range.len()), left: range }
+    }
+
+    /// Leaves a range out; what takes its place is to be appended to the result.
+    pub fn replace(&mut self, range: Range<usize>) -> Result<&mut Vec<u8>> {
+        let before = self.wasm.get(self.left.start..range.start);
+        self.copy.extend_from_slice(before.ok_or_else(|| format_err!("it is cut short"))?);
+        self.left.start = range.end;
+        Ok(&mut self.copy)
+    }
+
+    /// Adds to the number that begins at an offset; what follows the number may be appended to the result.
+    pub fn raise(&mut self, at: usize, by: u32) -> Result<&mut Vec<u8>> {
+        let mut reader = self.reader(at);
+        let raised = reader.read_var_u32()?.checked_add(by);
+        let copy = self.replace(at..reader.original_position())?;
+        raised.ok_or_else(|| format_err!("an index is too large"))?.encode(copy);
+        Ok(copy)
+    }
+
+    /// Reads the module from an offset on.
+    pub fn reader(&self, at: usize) -> BinaryReader<'a> {
+        BinaryReader::new(self.wasm.get(at..).unwrap_or_default(), at)
+    }
+
+    /// The copy, to its end.
+    pub fn finish(mut self) -> Result<Vec<u8>> {
+        self.replace(self.left.end..self.left.end)?;
+        Ok(self.copy)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_may_become_longer_or_shorter_and_the_rest_stays() {
+        let bytes = [9, 1, 0x7f, 2, 0x81, 0x80, 0x00, 3, 4, 9];
+        let mut patch = ModulePatch::new(&bytes, 1..9);
+        patch.raise(2, 1).unwrap();
+        patch.raise(4, 1).unwrap().push(7);
+        patch.replace(7..8).unwrap();
+        assert_eq!(patch.finish().unwrap(), [1, 0x80, 1, 2, 2, 7, 4]);
+        assert!(ModulePatch::new(&bytes, 0..10).raise(0, u32::MAX).is_err());
+        assert!(ModulePatch::new(&bytes, 0..11).finish().is_err());
+    }
+}

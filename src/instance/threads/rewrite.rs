@@ -1,0 +1,390 @@
+//! Changes a module with a shared memory so that no thread blocks a worker or passes a limit. Pure.
+//!
+//! Waiting, notifying and growing become calls of the host. Each imported function gets a wrapper, which takes the
+//! call's resources before it and gives them back after it. The functions are then, in order: the module's imports,
+//! the host's [`HOOKS`], the wrappers, the module's own. So every index grows by the same number, that of an import
+//! becomes that of its wrapper, and no code of the module can name a hook.
+
+use wasm_encoder::{
+    CodeSection, Encode, EntityType, Function, InstructionSink, Module, NameMap, NameSection,
+    RawSection, ValType,
+};
+use wasmparser::{
+    CompositeInnerType, ConstExpr, ElementItems, ExternalKind, FunctionBody, KnownCustom, Name,
+    NameSectionReader, Operator, OperatorsReader, Parser, Payload, TableInit, TypeRef,
+};
+use wasmtime::{Result, bail, ensure, format_err};
+
+use super::patch::ModulePatch;
+
+/// The module of the hooks' imports.
+pub const HOOK_MODULE: &str = "faasm:threads";
+
+/// The hooks: name, parameters, results. Those for an instruction with an offset get that last.
+const HOOKS: [(&str, &[ValType], &[ValType]); 6] = {
+    use ValType::{I32, I64};
+    [
+        ("enter", &[], &[]),
+        ("leave", &[], &[]),
+        ("wait32", &[I32, I32, I64, I32], &[I32]),
+        ("wait64", &[I32, I64, I64, I32], &[I32]),
+        ("notify", &[I32, I32, I32], &[I32]),
+        ("grow", &[I32], &[I32]),
+    ]
+};
+const HOOK_COUNT: u32 = HOOKS.len() as u32;
+/// Their places among [`HOOKS`].
+const ENTER: u32 = 0;
+const LEAVE: u32 = 1;
+const WAIT32: u32 = 2;
+const WAIT64: u32 = 3;
+const NOTIFY: u32 = 4;
+const GROW: u32 = 5;
+/// Begins the type of a function.
+const FUNCTION_TYPE: u8 = 0x60;
+
+/// Imports that use nothing of the call's resources, so that threads call them at the same time.
+const WITHOUT_RESOURCES: [(&str, &str); 7] = [
+    ("wasi", "thread-spawn"),
+    ("faasm", "thread_exit"),
+    ("faasm", "thread_count"),
+    ("wasi_snapshot_preview1", "sched_yield"),
+    ("wasi_snapshot_preview1", "clock_time_get"),
+    ("env", "MPI_Wtime"),
+    ("env", "PMPI_Wtime"),
+];
+
+/// The changed module; `None` if it imports no shared memory.
+pub fn for_threads(wasm: &[u8]) -> Result<Option<Vec<u8>>> {
+    if !imports_shared_memory(wasm)? {
+        return Ok(None);
+    }
+    let mut rewriter = ModuleRewriter { wasm, types: Vec::new(), imports: Vec::new() };
+    let mut module = Module::new();
+    for payload in Parser::new(0).parse_all(wasm) {
+        rewriter.section(payload?, &mut module)?;
+    }
+    Ok(Some(module.finish()))
+}
+
+fn imports_shared_memory(wasm: &[u8]) -> Result<bool> {
+    for payload in Parser::new(0).parse_all(wasm) {
+        let Payload::ImportSection(imports) = payload? else { continue };
+        for import in imports.into_imports() {
+            if matches!(import?.ty, TypeRef::Memory(memory) if memory.shared) {
+                return Ok(true);
+            }
+        }
+        break;
+    }
+    Ok(false)
+}
+
+/// An imported function.
+struct WrappedImport<'a> {
+    name: &'a str,
+    of_type: u32,
+    needs_resources: bool,
+}
+
+struct ModuleRewriter<'a> {
+    wasm: &'a [u8],
+    /// How many parameters each type has.
+    types: Vec<u32>,
+    imports: Vec<WrappedImport<'a>>,
+}
+
+impl<'a> ModuleRewriter<'a> {
+    fn hook(&self, which: u32) -> u32 {
+        count(&self.imports) + which
+    }
+
+    /// What every index of a function grows by.
+    fn shift(&self) -> u32 {
+        self.hook(HOOK_COUNT)
+    }
+
+    fn section(&mut self, payload: Payload<'a>, module: &mut Module) -> Result<()> {
+        let Some((id, range)) = payload.as_section() else { return Ok(()) };
+        let mut patch = ModulePatch::new(self.wasm, range.clone());
+        match payload {
+            Payload::TypeSection(types) => self.add_types(types, &mut patch)?,
+            Payload::ImportSection(imports) => self.add_imports(imports, &mut patch)?,
+            Payload::FunctionSection(_) => {
+                let before = patch.raise(range.start, count(&self.imports))?;
+                self.imports.iter().for_each(|import| import.of_type.encode(before));
+            }
+            Payload::MemorySection(memories) if memories.count() > 0 => bail!(ONE_MEMORY),
+            Payload::CodeSectionStart { .. } => {
+                let bodies = self.wasm.get(..range.end).and_then(|all| all.get(range.start..));
+                let bodies = bodies.ok_or_else(|| format_err!("its code is cut short"))?;
+                module.section(&self.code(wasmparser::BinaryReader::new(bodies, range.start))?);
+                return Ok(());
+            }
+            // The others may name places in the code, which have moved.
+            Payload::CustomSection(custom) => {
+                if let KnownCustom::Name(names) = custom.as_known()
+                    && let Ok(names) = self.names(names)
+                {
+                    module.section(&names);
+                }
+                return Ok(());
+            }
+            other => self.shift_references(other, &mut patch)?,
+        }
+        module.section(&RawSection { id, data: &patch.finish()? });
+        Ok(())
+    }
+
+    fn add_types(
+        &mut self,
+        types: wasmparser::TypeSectionReader<'a>,
+        patch: &mut ModulePatch<'a>,
+    ) -> Result<()> {
+        let range = types.range();
+        for group in types {
+            self.types.extend(group?.types().map(|of| match &of.composite_type.inner {
+                CompositeInnerType::Func(function) => count(function.params()),
+                _ => 0,
+            }));
+        }
+        patch.raise(range.start, HOOK_COUNT)?;
+        let behind = patch.replace(range.end..range.end)?;
+        for (_, parameters, results) in HOOKS {
+            behind.push(FUNCTION_TYPE);
+            parameters.encode(behind);
+            results.encode(behind);
+        }
+        Ok(())
+    }
+
+    fn add_imports(
+        &mut self,
+        imports: wasmparser::ImportSectionReader<'a>,
+        patch: &mut ModulePatch<'a>,
+    ) -> Result<()> {
+        let (range, mut memories) = (imports.range(), 0);
+        for import in imports.into_imports() {
+            let import = import?;
+            ensure!(import.module != HOOK_MODULE, "only the host imports from `{HOOK_MODULE}`");
+            match import.ty {
+                TypeRef::Func(of_type) | TypeRef::FuncExact(of_type) => {
+                    let is_free = WITHOUT_RESOURCES.contains(&(import.module, import.name));
+                    let name = import.name;
+                    self.imports.push(WrappedImport { name, of_type, needs_resources: !is_free });
+                }
+                TypeRef::Memory(memory) => {
+                    memories += 1;
+                    ensure!(memories == 1 && !memory.memory64, ONE_MEMORY);
+                }
+                _ => {}
+            }
+        }
+        patch.raise(range.start, HOOK_COUNT)?;
+        let behind = patch.replace(range.end..range.end)?;
+        for (of_type, (name, ..)) in (count(&self.types)..).zip(HOOKS) {
+            HOOK_MODULE.encode(behind);
+            name.encode(behind);
+            EntityType::Function(of_type).encode(behind);
+        }
+        Ok(())
+    }
+
+    /// Sections other than the code that name functions.
+    fn shift_references(&self, payload: Payload<'a>, patch: &mut ModulePatch<'a>) -> Result<()> {
+        match payload {
+            Payload::StartSection { range, .. } => drop(patch.raise(range.start, self.shift())?),
+            Payload::TableSection(tables) => {
+                for table in tables {
+                    if let TableInit::Expr(first) = table?.init {
+                        self.constant(&first, patch)?;
+                    }
+                }
+            }
+            Payload::GlobalSection(globals) => {
+                for global in globals {
+                    self.constant(&global?.init_expr, patch)?;
+                }
+            }
+            Payload::ExportSection(exports) => {
+                for export in exports.into_iter_with_offsets() {
+                    let (at, export) = export?;
+                    if matches!(export.kind, ExternalKind::Func | ExternalKind::FuncExact) {
+                        let mut entry = patch.reader(at);
+                        entry.read_unlimited_string()?;
+                        entry.read_u8()?;
+                        patch.raise(entry.original_position(), self.shift())?;
+                    }
+                }
+            }
+            Payload::ElementSection(elements) => {
+                for element in elements {
+                    self.element(element?.items, patch)?;
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn element(&self, items: ElementItems<'a>, patch: &mut ModulePatch<'a>) -> Result<()> {
+        match items {
+            ElementItems::Functions(functions) => {
+                for function in functions.into_iter_with_offsets() {
+                    patch.raise(function?.0, self.shift())?;
+                }
+            }
+            ElementItems::Expressions(_, expressions) => {
+                for expression in expressions {
+                    self.constant(&expression?, patch)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn constant(&self, expression: &ConstExpr<'a>, patch: &mut ModulePatch<'a>) -> Result<()> {
+        self.instructions(expression.get_operators_reader(), patch)
+    }
+
+    fn code(&self, section: wasmparser::BinaryReader<'a>) -> Result<CodeSection> {
+        let mut code = CodeSection::new();
+        for (index, import) in (0..).zip(&self.imports) {
+            code.function(&self.wrapper(index, import));
+        }
+        for body in wasmparser::CodeSectionReader::new(section)? {
+            let body: FunctionBody<'a> = body?;
+            let mut patch = ModulePatch::new(self.wasm, body.range());
+            self.instructions(body.get_operators_reader()?, &mut patch)?;
+            code.raw(&patch.finish()?);
+        }
+        Ok(code)
+    }
+
+    fn wrapper(&self, index: u32, import: &WrappedImport<'_>) -> Function {
+        let mut wrapper = Function::new([]);
+        let mut body = wrapper.instructions();
+        if import.needs_resources {
+            body.call(self.hook(ENTER));
+        }
+        for parameter in 0..self.types.get(import.of_type as usize).copied().unwrap_or(0) {
+            body.local_get(parameter);
+        }
+        body.call(index);
+        if import.needs_resources {
+            body.call(self.hook(LEAVE));
+        }
+        body.end();
+        wrapper
+    }
+
+    fn instructions(
+        &self,
+        mut reader: OperatorsReader<'a>,
+        patch: &mut ModulePatch<'a>,
+    ) -> Result<()> {
+        while !reader.eof() {
+            let (instruction, at) = reader.read_with_offset()?;
+            let (hook, offset) = match instruction {
+                Operator::Call { .. } | Operator::ReturnCall { .. } | Operator::RefFunc { .. } => {
+                    patch.raise(at + 1, self.shift())?;
+                    continue;
+                }
+                Operator::MemoryAtomicWait32 { memarg } => (WAIT32, Some(memarg.offset)),
+                Operator::MemoryAtomicWait64 { memarg } => (WAIT64, Some(memarg.offset)),
+                Operator::MemoryAtomicNotify { memarg } => (NOTIFY, Some(memarg.offset)),
+                Operator::MemoryGrow { .. } => (GROW, None),
+                _ => continue,
+            };
+            let mut instead = InstructionSink::new(patch.replace(at..reader.original_position())?);
+            if let Some(offset) = offset {
+                instead.i32_const(u32::try_from(offset)?.cast_signed());
+            }
+            instead.call(self.hook(hook));
+        }
+        Ok(())
+    }
+
+    /// The names of the functions, for the text of a trap. A wrapper has that of its import.
+    fn names(&self, given: NameSectionReader<'a>) -> Result<NameSection> {
+        let mut names = NameMap::new();
+        for (index, import) in (self.shift()..).zip(&self.imports) {
+            names.append(index, import.name);
+        }
+        for part in given {
+            let Name::Function(functions) = part? else { continue };
+            for naming in functions {
+                let naming = naming?;
+                if naming.index >= count(&self.imports) {
+                    names.append(naming.index.saturating_add(self.shift()), naming.name);
+                }
+            }
+        }
+        let mut section = NameSection::new();
+        section.functions(&names);
+        Ok(section)
+    }
+}
+
+const ONE_MEMORY: &str = "a module with threads has one memory, of 32 bits, which it imports";
+
+/// Modules are too small to have more of anything than fits.
+fn count<T>(items: &[T]) -> u32 {
+    u32::try_from(items.len()).unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MEMORY: &str = r#"(import "env" "memory" (memory 1 1 shared))"#;
+
+    fn changed(parts: &str) -> Result<Option<Vec<u8>>> {
+        for_threads(&wat::parse_str(format!("(module {parts})")).unwrap())
+    }
+
+    #[test]
+    fn every_reference_moves_and_nothing_that_blocks_is_left() {
+        let before = format!(
+            r#"(type (func (param i32) (result i32))) (type (func))
+            (import "faasm" "cancel" (func (type 0))) {MEMORY} (import "faasm" "thread_exit" (func (type 1)))
+            (table 3 funcref) (global funcref (ref.func 2)) (export "f" (func 2)) (start 2)
+            (elem (i32.const 0) 0 2) (elem (i32.const 2) funcref (ref.func 1))
+            (func (type 1)
+                (drop (call 0 (memory.grow (i32.const 1))))
+                (drop (memory.atomic.wait32 offset=8 (i32.const 0) (i32.const 0) (i64.const 1)))
+                (drop (memory.atomic.wait64 (i32.const 0) (i64.const 0) (i64.const 1)))
+                (drop (memory.atomic.notify offset=4 (i32.const 0) (i32.const 1)))
+                (return_call 1))"#
+        );
+        let after = format!(
+            r#"(module (type (func (param i32) (result i32))) (type (func)) (type (func)) (type (func))
+            (type (func (param i32 i32 i64 i32) (result i32))) (type (func (param i32 i64 i64 i32) (result i32)))
+            (type (func (param i32 i32 i32) (result i32))) (type (func (param i32) (result i32)))
+            (import "faasm" "cancel" (func (type 0))) {MEMORY} (import "faasm" "thread_exit" (func (type 1)))
+            (import "faasm:threads" "enter" (func (type 2))) (import "faasm:threads" "leave" (func (type 3)))
+            (import "faasm:threads" "wait32" (func (type 4))) (import "faasm:threads" "wait64" (func (type 5)))
+            (import "faasm:threads" "notify" (func (type 6))) (import "faasm:threads" "grow" (func (type 7)))
+            (table 3 funcref) (global funcref (ref.func 10)) (export "f" (func 10)) (start 10)
+            (elem (i32.const 0) 8 10) (elem (i32.const 2) funcref (ref.func 9))
+            (func (type 0) (call 2) (call 0 (local.get 0)) (call 3))
+            (func (type 1) (call 1))
+            (func (type 1)
+                (drop (call 8 (call 7 (i32.const 1))))
+                (drop (call 4 (i32.const 0) (i32.const 0) (i64.const 1) (i32.const 8)))
+                (drop (call 5 (i32.const 0) (i64.const 0) (i64.const 1) (i32.const 0)))
+                (drop (call 6 (i32.const 0) (i32.const 1) (i32.const 4)))
+                (return_call 9)))"#
+        );
+        assert_eq!(changed(&before).unwrap(), Some(wat::parse_str(after).unwrap()));
+    }
+
+    #[test]
+    fn other_modules_stay_and_those_that_could_get_past_the_host_are_refused() {
+        assert_eq!(changed("(memory 1) (func)").unwrap(), None);
+        assert_eq!(changed(r#"(import "env" "memory" (memory 1)) (func)"#).unwrap(), None);
+        for more in [r#"(import "faasm:threads" "leave" (func))"#, "(memory 1)", MEMORY] {
+            assert!(changed(&format!("{MEMORY} {more} (func)")).is_err(), "{more}");
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! Locks of the state belong to calls. The threads of a call queue for one here, so that it keeps them apart as it
+//! does calls: the first takes it for the call, readers share it, and the last gives it back.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::errno::Errno;
+use crate::instance::values::{LockMode, LockReach, StateHost};
+
+/// Pause before a thread asks again for a lock that was refused to its call as a deadlock.
+const RETRY: Duration = Duration::from_millis(2);
+
+/// The locks that a call has or asks for.
+#[derive(Default)]
+pub struct ThreadStateLocks {
+    locks: Mutex<HashMap<(Box<str>, LockReach), ThreadStateLock>>,
+    changed: Notify,
+}
+
+struct ThreadStateLock {
+    mode: LockMode,
+    /// None while a thread takes it for the call, or gives it back.
+    holders: Vec<u32>,
+}
+
+/// What is left to do for a thread.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum StateLockStep {
+    /// Nothing: the call has the lock for other threads too.
+    Done,
+    /// To take the lock for the call or to give it back, and then to call [`ThreadStateLocks::settle`].
+    ForCall,
+}
+
+/// A lock: of which value, and how far it reaches.
+pub type StateLockName<'a> = (&'a str, LockReach);
+
+fn owned((key, reach): StateLockName<'_>) -> (Box<str>, LockReach) {
+    (key.into(), reach)
+}
+
+impl ThreadStateLocks {
+    /// Takes a lock for a thread, within a time.
+    pub async fn lock(
+        &self,
+        host: &dyn StateHost,
+        name: StateLockName<'_>,
+        (mode, thread): (LockMode, u32),
+        limit: Option<Duration>,
+    ) -> Result<(), Errno> {
+        let begun = Instant::now();
+        let left = || limit.map(|limit| limit.saturating_sub(begun.elapsed()));
+        let entered = self.enter(name, mode, thread);
+        let step = match limit {
+            Some(limit) => {
+                tokio::time::timeout(limit, entered).await.or(Err(Errno::TimedOut))??
+            }
+            None => entered.await?,
+        };
+        if step == StateLockStep::Done {
+            return Ok(());
+        }
+        let taken = loop {
+            match host.lock(name.0, name.1, mode, left()).await {
+                // The circle leads through a lock that another thread of this call has, and can give back.
+                Err(Errno::DeadLk) if self.are_of_others(thread) => {}
+                taken => break taken,
+            }
+            if left().is_some_and(|left| left.is_zero()) {
+                break Err(Errno::TimedOut);
+            }
+            tokio::time::sleep(RETRY).await;
+        };
+        self.settle(name, taken.is_ok().then_some(thread));
+        taken
+    }
+
+    /// Gives it back.
+    pub async fn unlock(
+        &self,
+        host: &dyn StateHost,
+        name: StateLockName<'_>,
+        (mode, thread): (LockMode, u32),
+    ) -> Result<(), Errno> {
+        if self.leave(name, mode, thread)? == StateLockStep::Done {
+            return Ok(());
+        }
+        let released = match name {
+            (key, LockReach::Node) => host.unlock_here(key, mode),
+            (key, LockReach::Cluster) => host.unlock(key, mode).await,
+        };
+        self.settle(name, None);
+        released
+    }
+
+    /// Waits until no other thread is in the way. `FAASM_EDEADLK` when this one has the lock already.
+    async fn enter(
+        &self,
+        name: StateLockName<'_>,
+        mode: LockMode,
+        thread: u32,
+    ) -> Result<StateLockStep, Errno> {
+        loop {
+            let changed = self.changed.notified();
+            {
+                let mut locks = self.locks.lock();
+                let Some(lock) = locks.get_mut(&owned(name)) else {
+                    locks.insert(owned(name), ThreadStateLock { mode, holders: Vec::new() });
+                    return Ok(StateLockStep::ForCall);
+                };
+                if lock.holders.contains(&thread) {
+                    return Err(Errno::DeadLk);
+                }
+                if (lock.mode, mode) == (LockMode::Read, LockMode::Read) && !lock.holders.is_empty()
+                {
+                    lock.holders.push(thread);
+                    return Ok(StateLockStep::Done);
+                }
+            }
+            changed.await;
+        }
+    }
+
+    /// A thread gives a lock up; one that does not have it does so for another. `FAASM_EPERM` when none has it in
+    /// this mode.
+    fn leave(
+        &self,
+        name: StateLockName<'_>,
+        mode: LockMode,
+        thread: u32,
+    ) -> Result<StateLockStep, Errno> {
+        let mut locks = self.locks.lock();
+        let held = |lock: &&mut ThreadStateLock| lock.mode == mode && !lock.holders.is_empty();
+        let holders = &mut locks.get_mut(&owned(name)).filter(held).ok_or(Errno::Perm)?.holders;
+        holders.swap_remove(holders.iter().position(|holder| *holder == thread).unwrap_or(0));
+        Ok(if holders.is_empty() { StateLockStep::ForCall } else { StateLockStep::Done })
+    }
+
+    /// The call has the lock now, for this thread; or it does not.
+    fn settle(&self, name: StateLockName<'_>, holder: Option<u32>) {
+        let mut locks = self.locks.lock();
+        match (locks.get_mut(&owned(name)), holder) {
+            (Some(lock), Some(holder)) => lock.holders.push(holder),
+            _ => drop(locks.remove(&owned(name))),
+        }
+        drop(locks);
+        self.changed.notify_waiters();
+    }
+
+    /// Whether the call has locks, and this thread none of them.
+    fn are_of_others(&self, thread: u32) -> bool {
+        let locks = self.locks.lock();
+        let mut holders = locks.values().flat_map(|lock| &lock.holders).peekable();
+        holders.peek().is_some() && holders.all(|holder| *holder != thread)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::StateLockStep::{Done, ForCall};
+    use super::*;
+
+    #[test]
+    fn readers_share_the_calls_lock_and_a_writer_waits_for_the_last_of_them() {
+        let (locks, name) = (ThreadStateLocks::default(), ("key", LockReach::Node));
+        let enter = |mode, thread| locks.enter(name, mode, thread).now_or_never();
+        assert_eq!(enter(LockMode::Read, 1), Some(Ok(ForCall)));
+        assert_eq!(enter(LockMode::Read, 2), None, "the call does not have it yet");
+        locks.settle(name, Some(1));
+        assert_eq!(enter(LockMode::Read, 2), Some(Ok(Done)));
+        assert_eq!(enter(LockMode::Read, 2), Some(Err(Errno::DeadLk)));
+        assert_eq!(locks.leave(name, LockMode::Write, 1), Err(Errno::Perm));
+        assert_eq!(locks.leave(name, LockMode::Read, 1), Ok(Done));
+        assert!(locks.are_of_others(1) && !locks.are_of_others(2));
+        assert_eq!(enter(LockMode::Write, 3), None);
+        assert_eq!(locks.leave(name, LockMode::Read, 2), Ok(ForCall));
+        locks.settle(name, None);
+        assert_eq!(enter(LockMode::Write, 3), Some(Ok(ForCall)));
+    }
+}
