@@ -1,4 +1,4 @@
-// OpenMP's library. Without -fopenmp it is that of one thread, as a compiler has it that passes its pragmas over.
+// OpenMP's library. A program without threads has those functions of it that make sense for one thread.
 #ifndef FAASM_POSIX_OMP_H
 #define FAASM_POSIX_OMP_H
 
@@ -46,8 +46,6 @@ typedef enum omp_sync_hint_t {
     omp_lock_hint_speculative = 8
 } omp_sync_hint_t;
 typedef omp_sync_hint_t omp_lock_hint_t;
-
-#if defined(_OPENMP) && defined(__wasm_atomics__) || defined(FAASM_OPENMP_RUNTIME)
 
 // The compiler looks these types and the allocators up by their names. Handles have a pointer's size.
 typedef uintptr_t omp_uintptr_t;
@@ -220,75 +218,6 @@ void *omp_aligned_calloc(size_t alignment, size_t count, size_t size, FAASM_OMP_
 void *omp_realloc(void *memory, size_t size, FAASM_OMP_ALLOCATOR(allocator), FAASM_OMP_ALLOCATOR(old));
 void omp_free(void *memory, FAASM_OMP_ALLOCATOR(allocator));
 #undef FAASM_OMP_ALLOCATOR
-
-#else
-
-#define FAASM_OMP_ONE(name, value)                                                                \
-    static __inline int name(void) { return value; }
-FAASM_OMP_ONE(omp_get_num_threads, 1)
-FAASM_OMP_ONE(omp_get_max_threads, 1)
-FAASM_OMP_ONE(omp_get_thread_num, 0)
-FAASM_OMP_ONE(omp_get_num_procs, 1)
-FAASM_OMP_ONE(omp_in_parallel, 0)
-FAASM_OMP_ONE(omp_get_dynamic, 0)
-FAASM_OMP_ONE(omp_get_nested, 0)
-FAASM_OMP_ONE(omp_get_cancellation, 0)
-FAASM_OMP_ONE(omp_get_thread_limit, 1)
-FAASM_OMP_ONE(omp_get_max_active_levels, 0)
-FAASM_OMP_ONE(omp_get_level, 0)
-FAASM_OMP_ONE(omp_get_active_level, 0)
-FAASM_OMP_ONE(omp_in_final, 1)
-FAASM_OMP_ONE(omp_get_num_places, 0)
-FAASM_OMP_ONE(omp_get_place_num, -1)
-FAASM_OMP_ONE(omp_get_default_device, 0)
-FAASM_OMP_ONE(omp_get_num_devices, 0)
-FAASM_OMP_ONE(omp_get_initial_device, 0)
-FAASM_OMP_ONE(omp_is_initial_device, 1)
-FAASM_OMP_ONE(omp_get_num_teams, 1)
-FAASM_OMP_ONE(omp_get_team_num, 0)
-#undef FAASM_OMP_ONE
-
-static __inline omp_proc_bind_t omp_get_proc_bind(void) { return omp_proc_bind_false; }
-
-static __inline void omp_set_num_threads(int count) { (void)count; }
-static __inline void omp_set_dynamic(int dynamic) { (void)dynamic; }
-static __inline void omp_set_nested(int nested) { (void)nested; }
-static __inline void omp_set_max_active_levels(int levels) { (void)levels; }
-static __inline void omp_set_default_device(int device) { (void)device; }
-static __inline void omp_set_schedule(omp_sched_t kind, int chunk) { (void)kind, (void)chunk; }
-static __inline void omp_get_schedule(omp_sched_t *kind, int *chunk)
-{
-    *kind = omp_sched_static;
-    *chunk = 0;
-}
-static __inline int omp_get_ancestor_thread_num(int level) { return level == 0 ? 0 : -1; }
-static __inline int omp_get_team_size(int level) { return level == 0 ? 1 : -1; }
-
-static __inline double omp_get_wtime(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (double)now.tv_sec + (double)now.tv_nsec * 1e-9;
-}
-static __inline double omp_get_wtick(void) { return 1e-9; }
-
-static __inline void omp_init_lock(omp_lock_t *lock) { lock->held = 0; }
-static __inline void omp_destroy_lock(omp_lock_t *lock) { (void)lock; }
-static __inline void omp_set_lock(omp_lock_t *lock) { lock->held = 1; }
-static __inline void omp_unset_lock(omp_lock_t *lock) { lock->held = 0; }
-static __inline int omp_test_lock(omp_lock_t *lock)
-{
-    int free = !lock->held;
-    lock->held = 1;
-    return free;
-}
-static __inline void omp_init_nest_lock(omp_nest_lock_t *lock) { lock->held = 0; }
-static __inline void omp_destroy_nest_lock(omp_nest_lock_t *lock) { (void)lock; }
-static __inline void omp_set_nest_lock(omp_nest_lock_t *lock) { lock->held += 1; }
-static __inline void omp_unset_nest_lock(omp_nest_lock_t *lock) { lock->held -= 1; }
-static __inline int omp_test_nest_lock(omp_nest_lock_t *lock) { return lock->held += 1; }
-
-#endif
 
 #ifdef __cplusplus
 }

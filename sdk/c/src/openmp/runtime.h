@@ -5,9 +5,7 @@
 // around are not needed. Each `__kmpc_*` function has exactly the signature that clang gives it: WebAssembly
 // checks them.
 #ifndef FAASM_OPENMP_RUNTIME_H
-#define FAASM_OPENMP_RUNTIME_H
 
-#define FAASM_OPENMP_RUNTIME
 #include <omp.h>
 #include <pthread.h>
 #include <stddef.h>
