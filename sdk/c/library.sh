@@ -66,8 +66,10 @@ build_library() {
 
 build_c() {
     local source name folders=(one_thread) options=(-std=gnu11)
-    if [ $threaded = yes ]; then folders=(openmp); fi
-    if [ $threaded$own_threads = yesyes ]; then folders+=(pthread) options+=(-DFAASM_OWN_THREADS); fi
+    case $threaded,$own_threads in
+    yes,yes) folders=(openmp pthread) options+=(-DFAASM_OWN_THREADS) ;;
+    yes,no) folders=(openmp wasi_threads) ;;
+    esac
     for source in "$sdk"/src/*.c "$sdk"/src/posix/*.c; do
         name=$(basename "$source" .c)
         case $name in
@@ -79,7 +81,6 @@ build_c() {
     for name in "${folders[@]}"; do
         for source in "$sdk/src/$name"/*.[cs]; do
             case $source in
-            *\*.*) ;;
             *.s) build_one "$source" "$build/$name-${source##*/}.o" -Wno-unused-command-line-argument ;;
             *) build_one "$source" "$build/$name-${source##*/}.o" "${options[@]}" ;;
             esac

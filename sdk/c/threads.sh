@@ -69,9 +69,15 @@ mentions() {
     grep -qsaF "$1" "$out"
 }
 
-# Of a program without threads: what src/one_thread/create.c says.
+# Whether a program that was linked without threads refers to pthread_create. One that loads libraries is linked with
+# all of the libc afterwards: so this is noted at once, where it will be asked.
+readonly creates_mark="pthread_create: no thread is made"
+note_creates() {
+    if [ -n "$fixed" ] && [[ $marks == *"$creates_mark"* ]]; then : >"$fixed/creates"; fi
+}
+
 creates_threads() {
-    mentions "pthread_create: no thread is made"
+    [ -e "$fixed/creates" ]
 }
 
 compile_as_asked() {
@@ -130,10 +136,13 @@ keep_dlopen() {
 link_as_asked() {
     local asked=$threads_asked has_threads=no
     if [ $asked != yes ] && has_objects_with "$threaded_mark" "$@"; then asked=yes; fi
-    find_linked "$@"
     if [ "${FAASM_THREADS:-$asked}" = no ] && [ $asked != yes ]; then
         build "$@"
-    elif [ "${FAASM_THREADS:-}" = no ]; then
+        return
+    fi
+    need_folder
+    find_linked "$@"
+    if [ "${FAASM_THREADS:-}" = no ]; then
         link_without_threads "$@"
     elif [ -z "$threaded_library" ] || [ $shared = yes ] || [ ${#linked[@]} -gt 0 ]; then
         link_without_threads "$@"

@@ -1,6 +1,13 @@
 // Linked into every module: what has to happen before anything else of the program runs.
 #include <stdlib.h>
 
+#if defined(__wasm_atomics__) && !defined(FAASM_OWN_THREADS)
+void __wasi_init_tp(void);
+
+// A wasi-sdk sets up the first thread in _start, which a call that is chained by a pointer does not pass.
+__attribute__((constructor(0))) static void begin_thread(void) { __wasi_init_tp(); }
+#endif
+
 // Makes the libc claim its first heap now. Some libcs take all memory up to its present end as
 // heap at the first malloc, and would hand out what the host mapped there before. Before this
 // constructor the host has mapped nothing. The pointer is volatile, since the compiler removes a

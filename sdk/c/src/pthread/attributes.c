@@ -4,10 +4,9 @@
 
 #include "thread.h"
 
-// A stack counts towards the memory of a function whether it is used or not. So many threads get one as large as the
-// first thread's; up to so many, a quarter of that; the others a sixteenth.
-#define WITH_WHOLE_STACK 32
-#define WITH_QUARTER_STACK 128
+// A stack counts towards the memory of a function whether it is used or not. Threads get one as large as the first
+// thread's while all of theirs have at most so many bytes; three times as many more, a quarter; the others a sixteenth.
+#define WHOLE_STACKS_BYTES (256u << 20)
 
 #define OF(attributes) ((struct Attributes *)(uintptr_t)(attributes))
 
@@ -20,7 +19,8 @@ size_t __faasm_default_stack(void)
     const size_t whole = (size_t)(&__stack_high - &__stack_low);
     if (chosen_default != 0)
         return chosen_default;
-    return __faasm_threads <= WITH_WHOLE_STACK ? whole : __faasm_threads <= WITH_QUARTER_STACK ? whole / 4 : whole / 16;
+    const size_t others = (size_t)__faasm_threads - 1, with_whole = (WHOLE_STACKS_BYTES + whole - 1) / whole;
+    return others < with_whole ? whole : others < 4 * with_whole ? whole / 4 : whole / 16;
 }
 
 int pthread_attr_init(pthread_attr_t *attributes)

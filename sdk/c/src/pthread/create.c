@@ -2,6 +2,7 @@
 #define _GNU_SOURCE
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "../imports.h"
 #include "thread.h"
@@ -100,6 +101,17 @@ static pthread_t allocate(const struct Attributes *asked)
     return thread;
 }
 
+// Programs tend to print the error as a number, or not to look at it.
+static int lacks_memory(void)
+{
+    static const char text[] = "pthread_create: there is no memory for another stack: ask for smaller ones, or "
+                               "upload the function with more --memory\n";
+    static atomic_int told;
+    if (!atomic_exchange(&told, 1))
+        write(STDERR_FILENO, text, sizeof text - 1);
+    return EAGAIN;
+}
+
 int pthread_create(pthread_t *__restrict into, const pthread_attr_t *__restrict attributes, void *(*run)(void *),
                    void *__restrict argument)
 {
@@ -114,7 +126,7 @@ int pthread_create(pthread_t *__restrict into, const pthread_attr_t *__restrict 
     }
     const pthread_t thread = allocate(&asked);
     if (thread == NULL)
-        return EAGAIN;
+        return lacks_memory();
     thread->run = run;
     thread->argument = argument;
     thread->id = (int)(2 + made++ % ID_LIMIT);
