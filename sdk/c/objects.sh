@@ -77,7 +77,7 @@ has_objects_with() {
 compile_again() {
     local record=$cache/objects/$2 command file
     mapfile -d '' -t command <"$record"
-    cd "${command[0]}" && FAASM_THREADS=$1 "$sdk/${command[1]}" "${command[@]:2}" -w -MMD -MF "$3.d" -c -o "$3" || return 1
+    cd "${command[0]}" && FAASM_CC_THREADS=$1 "$sdk/${command[1]}" "${command[@]:2}" -w -MMD -MF "$3.d" -c -o "$3" || return 1
     # Names are separated by spaces, and those within names have a backslash before them.
     # shellcheck disable=SC2162
     while read -a command; do

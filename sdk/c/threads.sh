@@ -82,7 +82,7 @@ creates_threads() {
 
 compile_as_asked() {
     local with=no
-    case ${FAASM_THREADS:-$threads_asked} in yes) with=yes ;; esac
+    case ${FAASM_CC_THREADS:-$threads_asked} in yes) with=yes ;; esac
     if [ $with = yes ] && [ -z "$threaded_library" ]; then
         with=no
         if [ ${#sources[@]} -gt 0 ]; then warn_of_toolchain; fi
@@ -94,7 +94,7 @@ compile_as_asked() {
 
 link_without_threads() {
     convert_objects no "$@" || fail "$unconverted was compiled with -fopenmp, which needs threads, and cannot be" \
-        "compiled again, since its sources have changed or are not known: compile it with FAASM_THREADS=no"
+        "compiled again, since its sources have changed or are not known: compile it with FAASM_CC_THREADS=no"
     build_with no "${converted[@]}"
 }
 
@@ -108,7 +108,7 @@ link_with_threads() {
     local why="$unconverted was compiled without -pthread, and cannot be compiled again, since its sources have"
     why+=" changed or are not known: compile it with -pthread"
     if [ $uses_openmp = yes ] && [ ${#sources[@]} -gt 0 ]; then fail "$why"; fi
-    if [ "${FAASM_THREADS:-}" = yes ] || has_objects_with "$threaded_mark" "$@"; then fail "$why"; fi
+    if [ "${FAASM_CC_THREADS:-}" = yes ] || has_objects_with "$threaded_mark" "$@"; then fail "$why"; fi
     warn "the program will have one thread: $why"
     build_with no "$@"
 }
@@ -125,24 +125,24 @@ keep_dlopen() {
     if ! mentions thread-spawn; then
         link_without_threads -w "$@"
     elif mentions __kmpc_fork_call && convert_objects no "$@"; then
-        warn "the program will have one thread, since it refers to dlopen; FAASM_THREADS=yes gives it threads," \
+        warn "the program will have one thread, since it refers to dlopen; FAASM_CC_THREADS=yes gives it threads," \
             "and dlopen fails then"
         build_with no -w "${converted[@]}"
     else
-        warn "dlopen fails in a program with threads; FAASM_THREADS=no gives it one thread"
+        warn "dlopen fails in a program with threads; FAASM_CC_THREADS=no gives it one thread"
     fi
 }
 
 link_as_asked() {
     local asked=$threads_asked has_threads=no
     if [ $asked != yes ] && has_objects_with "$threaded_mark" "$@"; then asked=yes; fi
-    if [ "${FAASM_THREADS:-$asked}" = no ] && [ $asked != yes ]; then
+    if [ "${FAASM_CC_THREADS:-$asked}" = no ] && [ $asked != yes ]; then
         build "$@"
         return
     fi
     need_folder
     find_linked "$@"
-    if [ "${FAASM_THREADS:-}" = no ]; then
+    if [ "${FAASM_CC_THREADS:-}" = no ]; then
         link_without_threads "$@"
     elif [ -z "$threaded_library" ] || [ $shared = yes ] || [ ${#linked[@]} -gt 0 ]; then
         link_without_threads "$@"
@@ -152,7 +152,7 @@ link_as_asked() {
         elif [ $uses_openmp = yes ] || creates_threads; then
             warn "$out will have one thread: shared libraries and their programs have no more. Link statically"
         fi
-    elif [ "${FAASM_THREADS:-}" = yes ]; then
+    elif [ "${FAASM_CC_THREADS:-}" = yes ]; then
         link_with_threads "$@"
     # What comes from stdin can be compiled only once.
     elif [ $asked = yes ] || [[ " $* " == *" - "* ]] || ! links_without_need "$@"; then

@@ -200,6 +200,6 @@ fn a_program_that_loads_libraries_does_without_the_threads_of_openmp() {
     let said = project.cc("-fopenmp loads.o -ldl");
     assert!(said.contains("since it refers to dlopen"), "{said}");
     project.prints("1 and 1");
-    assert!(project.try_cc("loads.o", &[("FAASM_THREADS", "yes")]).status.success());
+    assert!(project.try_cc("loads.o", &[("FAASM_CC_THREADS", "yes")]).status.success());
     assert!(project.shares_memory());
 }
