@@ -36,9 +36,13 @@ fn compile(root: &Path, source: &Path, module: &Path) {
     static MADE: AtomicU32 = AtomicU32::new(0);
     let number = MADE.fetch_add(1, Ordering::Relaxed);
     let aside = module.with_extension(format!("{}.{number}.part", std::process::id()));
-    let mpi = source.parent().is_some_and(|folder| folder.ends_with("mpi"));
+    let is_in = |name| source.parent().is_some_and(|folder| folder.ends_with(name));
+    let name = source.file_name().unwrap_or_default().to_string_lossy();
+    let mpi = is_in("mpi") || (is_in("threads") && name.contains("mpi"));
+    let threads = if name.starts_with("omp_") { "-fopenmp" } else { "-pthread" };
     let compiler = if mpi { "faasm-mpicc" } else { "faasm-cc" };
     let output = Command::new(root.join("sdk/c").join(compiler))
+        .args(is_in("threads").then_some(threads))
         .args(["-Wall", "-Wextra", "-Wno-unused-parameter", "-Werror", "-o"])
         .args([&aside, source])
         .output()

@@ -18,6 +18,7 @@ mod mpi;
 mod sdk;
 mod shared_state;
 mod sockets;
+mod threads;
 
 // `memory` is a part of the crate's own tests, too, and names these from its root.
 use faasm::{id, state, wire};
