@@ -14,6 +14,8 @@
 //! | `loader`, `cache`, `artifact` | where a compiled module comes from |
 //! | `turns`, `count` | when a guest that computes gives way to others |
 //! | `carrier`, `spin` | what a worker does next when its guest waits or ends |
+//! | `state`, `resources` | what the host knows of an instance, and what belongs to its call |
+//! | `threads` | how the threads of a call run and end |
 //! | `ending`, `left` | what the call's result is, and what it leaves |
 //! | `files` | the files that an instance sees |
 //! | `guest_clock` | what time functions read |
@@ -46,12 +48,14 @@ mod module;
 pub mod network;
 pub mod quota;
 pub mod ranks;
+mod resources;
 mod runner;
 mod setup;
 mod spin;
 mod state;
 #[cfg(test)]
 mod tests;
+mod threads;
 mod turns;
 pub mod values;
 pub mod views;
@@ -67,10 +71,12 @@ pub use ending::GuestStop;
 pub use job::{
     CallControl, CallDescription, CallHost, ChainTarget, EndReason, FunctionJob, JobOutcome,
 };
-pub use ranks::{RankNews, RankSpace};
+pub use ranks::{RankNews, RankSpace, SeatedRank};
+pub use resources::CallResources;
 pub use setup::{FunctionSetup, FunctionStartError, machine_memory};
 pub use spin::SpinHistory;
 pub use state::{InstanceState, VARIABLE};
+pub use threads::GuestThread;
 pub(crate) use turns::yield_now;
 pub use values::{StateHost, StateSpace};
 

@@ -28,18 +28,24 @@ pub struct RankPolling {
 impl RankPolling {
     /// A test has found nothing.
     pub async fn in_vain(&mut self, endpoint: &RankEndpoint) {
-        if endpoint.is_spread() {
-            let now = Instant::now();
-            self.offer_core(now);
-            if self.tested.is_some_and(|tested| now - tested < AT_ONCE) {
-                let listens = if others_wait() { Duration::ZERO } else { LISTEN };
-                endpoint.listen(now + listens);
-            }
-        }
+        self.listen(endpoint);
         if others_wait() {
             tokio::task::yield_now().await;
+            self.tested = self.tested.map(|_| Instant::now());
         }
-        self.tested = endpoint.is_spread().then(Instant::now);
+    }
+
+    /// The part of that which keeps the worker.
+    pub fn listen(&mut self, endpoint: &RankEndpoint) {
+        if !endpoint.is_spread() {
+            return;
+        }
+        let now = Instant::now();
+        self.offer_core(now);
+        if self.tested.is_some_and(|tested| now - tested < AT_ONCE) {
+            endpoint.listen(if others_wait() { now } else { now + LISTEN });
+        }
+        self.tested = Some(Instant::now());
     }
 
     /// The thread that brings the message may be waiting for this core. One that computes takes a
