@@ -65,7 +65,22 @@ impl ShardDriver {
             applying.through = applying.through.max(through);
             return;
         }
-        self.apply_turn(shard, PendingApplies { through, ..PendingApplies::default() }, now);
+        let applying = PendingApplies { through, ..PendingApplies::default() };
+        if self.table.get(shard).is_none_or(|entry| entry.owner == self.me) {
+            return self.apply_turn(shard, applying, now);
+        }
+        // Nobody waits for the values of a follower, but its owner does for what it acknowledges.
+        self.applying.insert(shard, applying);
+        self.apply_after.push(shard);
+    }
+
+    /// Applies what was put off until the messages of this round were sent.
+    pub(super) fn apply_rest(&mut self, now: Instant) {
+        for shard in std::mem::take(&mut self.apply_after) {
+            if let Some(applying) = self.applying.remove(&shard) {
+                self.apply_turn(shard, applying, now);
+            }
+        }
     }
 
     /// Continues with the next of the copies that have something to apply.

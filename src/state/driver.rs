@@ -293,6 +293,8 @@ pub struct ShardDriver {
     /// Copies that have something to apply, and whose turn is next.
     pub(super) applying: BTreeMap<ShardId, PendingApplies>,
     pub(super) apply_next: ShardId,
+    /// Those that have their first turn at the end of this round.
+    pub(super) apply_after: Vec<ShardId>,
     /// Copies that start again, are made whole or are needed no more.
     pub(super) renewal: ReplicaRebuild,
     /// Messages that are sent at the end of this round.
@@ -333,6 +335,7 @@ impl ShardDriver {
             synced: Vec::new(),
             applying: BTreeMap::new(),
             apply_next: ShardId(0),
+            apply_after: Vec::new(),
             renewal: ReplicaRebuild::default(),
             post: Outbound::default(),
             gather: now,

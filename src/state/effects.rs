@@ -52,10 +52,14 @@ impl ShardDriver {
             }
             self.send();
             self.sync(now);
-            if idle {
+            if idle && self.apply_after.is_empty() {
                 return false;
             }
+            if idle {
+                self.apply_rest(now);
+            }
         }
+        self.apply_rest(now);
         true
     }
 

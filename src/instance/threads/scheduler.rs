@@ -1,4 +1,4 @@
-//! Runs the threads of one call in *lanes*: tasks of the guest runtime that take the call's ready threads in turn.
+//! Runs the threads of one call in *lanes*: guests of the node's workers that take the call's ready threads in turn.
 //!
 //! The node sees lanes only, and a call has no more of them than its share of the workers, however many threads it
 //! has. A lane takes its turns as a call without threads does. It ends when no thread is ready.
@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 use tracing::Instrument;
 
 use super::run_queue::RunQueue;
+use crate::instance::carrier::{GuestCarriers, offer_woken, others_wait};
 use crate::instance::count::TICK;
 use crate::instance::job::{CallControl, CallHost, ticks};
 use crate::instance::runner::InstanceRunner;
@@ -74,7 +75,7 @@ pub struct ThreadScheduler {
     host: Mutex<Option<(Arc<dyn CallHost>, bool)>>,
     control: Arc<CallControl>,
     gate: Arc<LongCallTurns>,
-    workers: Handle,
+    carriers: Arc<GuestCarriers>,
     timers: Handle,
     span: tracing::Span,
 }
@@ -126,7 +127,7 @@ impl ThreadScheduler {
             host: Mutex::new(Some((host, false))),
             control,
             gate: runner.gate.clone(),
-            workers: runner.workers.clone(),
+            carriers: runner.carriers.clone(),
             timers: runner.control.clone(),
             span: tracing::Span::current(),
         })
@@ -208,10 +209,10 @@ impl ThreadScheduler {
         drop(state);
         // Threads share the task, and must not be made to yield for what others of them did.
         let lane = tokio::task::coop::unconstrained(self.clone().lane(used));
-        self.workers.spawn(lane.instrument(self.span.clone()));
+        self.carriers.start(Box::pin(lane.instrument(self.span.clone())));
         if lanes > 1 {
-            // What a worker spawned last comes next on it, where no idle worker finds it; and this one goes on.
-            self.workers.spawn(std::future::ready(()));
+            // The lane here goes on.
+            offer_woken();
         }
     }
 
@@ -230,7 +231,7 @@ impl ThreadScheduler {
                 if !self.slice_ended(&permit).await {
                     break;
                 }
-            } else if goes_on {
+            } else if goes_on && others_wait() {
                 // It may wait for another call on this worker.
                 yield_now().await;
             }

@@ -13,7 +13,7 @@ use super::table::CopySlot;
 use crate::errno::Errno;
 use crate::instance::values::{LockMode, MissingValue, ValuePart};
 use crate::state::global::Destination;
-use crate::wire::state::{CHUNK, MAX_PIECE, MAX_VALUE, PulledBytes, ValueVersion, WriteOp};
+use crate::wire::state::{CHUNK, MAX_VALUE, PulledBytes, ValueVersion, WriteOp};
 
 /// Largest value: a function has no more addresses.
 const MOST: u64 = 1 << 32;
@@ -93,7 +93,7 @@ impl CallHoldings {
         let shared = &self.shared;
         let found = match hint {
             Some(part) => {
-                let end = part.off.saturating_add(part.len.min(MAX_PIECE as u64));
+                let end = part.off.saturating_add(part.len.min(pull::SHORT_PIECE));
                 let begun = pull::begin(shared, to, part.off..end).await;
                 begun.map(|(pulled, body)| (pulled.version, pulled.len, Some((pulled, body))))
             }

@@ -22,6 +22,10 @@ use crate::wire::state::{
 const STEP: usize = CHUNK as usize;
 /// Most requests under way at once.
 const IN_FLIGHT: usize = 4;
+/// Into how many pieces a range is cut, unless they get shorter than [`SHORT_PIECE`] or too long.
+const PIECES: u64 = 8;
+/// The shortest piece, in bytes, and the first one of a value whose length is not known.
+pub const SHORT_PIECE: u64 = 128 << 10;
 /// Most runs of chunks of different ages in one request. More are requested as one run of the
 /// oldest age, which may fetch chunks that did not change or are not here.
 const MAX_RUNS: usize = 16;
@@ -245,10 +249,13 @@ pub async fn rest(
     futures_util::stream::iter(fetches).buffer_unordered(IN_FLIGHT).try_collect().await
 }
 
-/// Requests for all bytes of a range, each as long as an answer may be.
+/// Requests for all bytes of a range: several, so that one piece is written while the next ones are
+/// read and sent.
 fn pieces(range: Range<u64>) -> impl Iterator<Item = PullSegment> {
-    range.clone().step_by(MAX_PIECE).map(move |start| PullSegment {
-        range: start..range.end.min(start + MAX_PIECE as u64),
+    let share = (range.end.saturating_sub(range.start) / PIECES).next_multiple_of(CHUNK);
+    let len = share.clamp(SHORT_PIECE, MAX_PIECE as u64);
+    range.clone().step_by(len as usize).map(move |start| PullSegment {
+        range: start..range.end.min(start + len),
         since: None,
         also: Vec::new(),
     })

@@ -23,6 +23,8 @@ use crate::wire::state::{
 
 /// Most pieces under way at once.
 const IN_FLIGHT: usize = 4;
+/// A piece of more bytes gets all its room at once, so that they are not copied while it grows.
+const FEW_BYTES: usize = 16 << 10;
 
 /// Bytes to send, at most [`MAX_PIECE`], and what they are.
 #[derive(Default)]
@@ -126,6 +128,7 @@ fn cut(
 ) -> Result<(Vec<PushPiece>, Vec<Range<u64>>), Errno> {
     let mut pieces = vec![PushPiece::default()];
     let mut left = None;
+    let most = usize::try_from(size(&places)).unwrap_or(MAX_PIECE).min(MAX_PIECE);
     changed(copy, &places, |chunk, hash, bytes| {
         let off = chunk * CHUNK;
         if pieces.last().is_none_or(|last| !last.fits(off, bytes.len())) {
@@ -136,6 +139,9 @@ fn cut(
             pieces.push(PushPiece::default());
         }
         if let Some(piece) = pieces.last_mut() {
+            if piece.body.len() + bytes.len() > FEW_BYTES {
+                piece.body.reserve_exact(most.saturating_sub(piece.body.len()));
+            }
             piece.add(off, bytes);
             piece.whole.push((chunk, hash));
         }

@@ -114,9 +114,13 @@ impl ShardValues {
         let old = value.chunks.get(chunk);
         let is_first = old.is_none_or(|old| old.seq < record.seq);
         let wants = is_first && self.snapshots.wants(record.key);
+        if is_whole && !wants {
+            value.chunks.set(chunk, StoredChunk { seq: record.seq, hash: chunk_hash(piece) });
+            return Ok(None);
+        }
         let mut whole = [0; LEN];
         // A record may touch a chunk twice; the first time its hash tells whether it is intact.
-        if old.is_some() && (!is_whole || wants) {
+        if old.is_some() {
             files.read(FileId::Value(value.file), chunk * CHUNK, &mut whole)?;
             let intact = old.is_some_and(|old| chunk_hash(&whole) == old.hash);
             if !intact && !record.lenient {
