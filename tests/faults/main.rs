@@ -16,6 +16,7 @@ mod raft;
 mod accepted;
 mod chaos;
 mod files;
+mod heartbeats;
 mod histories;
 mod hosts;
 mod membership;

@@ -1,7 +1,7 @@
 //! The control plane keeps its time whatever the data plane does.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -126,4 +126,20 @@ async fn when_one_connection_ends_both_are_made_again() {
         assert_ne!(one.ask(&two, ServiceId::Consensus).await, "faasm-data");
         assert_eq!(one.ask(&two, ServiceId::Calls).await, "faasm-data");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_thread_that_waits_for_a_message_receives_it_by_itself() {
+    let [one, two] = WorkingNode::pair().await;
+    let (packets, over) = (two.node.net.packet_receiver(), Arc::new(AtomicBool::new(false)));
+    let is_over = over.clone();
+    let waits = move || packets.receive_until(soon(), || is_over.load(Ordering::Acquire));
+    let waiter = std::thread::Builder::new().name("waiter".to_owned()).spawn(waits).unwrap();
+    let deadline = soon();
+    while one.ask(&two, ServiceId::Calls).await != "waiter" {
+        assert!(Instant::now() < deadline, "the hub's thread takes every packet");
+    }
+    over.store(true, Ordering::Release);
+    assert!(waiter.join().unwrap());
+    assert_eq!(one.ask(&two, ServiceId::Calls).await, "faasm-data");
 }
