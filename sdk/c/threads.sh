@@ -122,7 +122,7 @@ links_without_need() {
 
 # Only programs without threads can load libraries. One that can do without threads does.
 keep_dlopen() {
-    if ! mentions thread-spawn; then
+    if ! mentions wasi_thread_start; then
         link_without_threads -w "$@"
     elif mentions __kmpc_fork_call && convert_objects no "$@"; then
         warn "the program will have one thread, since it refers to dlopen; FAASM_CC_THREADS=yes gives it threads," \

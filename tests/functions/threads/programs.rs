@@ -196,6 +196,8 @@ fn a_program_that_loads_libraries_does_without_the_threads_of_openmp() {
          #pragma omp parallel num_threads(2) reduction(+ : count)\ncount++;\n\
          printf(\"%d and %d\", count, dlopen(0, RTLD_NOW) != 0); }\n",
     );
+    assert_eq!(project.cc("-pthread loads.c"), "");
+    assert!(!project.shares_memory(), "it makes no thread");
     project.cc("-fopenmp -c loads.c");
     let said = project.cc("-fopenmp loads.o -ldl");
     assert!(said.contains("since it refers to dlopen"), "{said}");

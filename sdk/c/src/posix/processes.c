@@ -99,7 +99,10 @@ pid_t getpid(void)
     return 42 + (rank != NULL ? atoi(rank) : 0);
 }
 
-#ifndef FAASM_OWN_THREADS
+#ifdef FAASM_OWN_THREADS
+#include "../pthread/thread.h"
+pid_t gettid(void) { return getpid() + __faasm_self->id - 1; }
+#else
 pid_t gettid(void) { return getpid(); }
 #endif
 

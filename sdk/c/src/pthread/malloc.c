@@ -153,7 +153,7 @@ NO_BUILTIN void *realloc(void *block, size_t bytes)
 }
 
 // Programs that bring their own are many.
-__attribute__((weak)) void *reallocarray(void *block, size_t count, size_t each)
+WEAK void *reallocarray(void *block, size_t count, size_t each)
 {
     size_t bytes;
     return __builtin_mul_overflow(count, each, &bytes) ? refuse() : realloc(block, bytes);

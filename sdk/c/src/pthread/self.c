@@ -18,8 +18,6 @@ pthread_t pthread_self(void) { return __faasm_self; }
 
 int pthread_equal(pthread_t one, pthread_t other) { return one == other; }
 
-pid_t gettid(void) { return getpid() + __faasm_self->id - 1; }
-
 // No memory can be kept from a thread that overflows its stack, as it is from the first one. So this looks at where
 // the thread is now, and whether the lowest bytes of its stack are still the zeros that they were.
 void __faasm_check_stack(void)

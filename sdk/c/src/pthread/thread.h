@@ -10,6 +10,7 @@
 #include <stdint.h>
 #include <time.h>
 
+#define WEAK __attribute__((weak))
 #define INLINE static inline __attribute__((always_inline))
 // The longest name of a thread, with its NUL, as on Linux.
 #define NAME_BYTES 16
@@ -105,5 +106,11 @@ _Static_assert(sizeof(struct Attributes) <= sizeof(pthread_attr_t), "attributes 
 
 // The stack of a thread for which none is asked for, if it is made now.
 size_t __faasm_default_stack(void);
+// A thread with its stack and room for its thread-local data, or NULL.
+pthread_t __faasm_allocate(const struct Attributes *asked);
+// Gives that back; the thread itself may, as its last step.
+void __faasm_release(pthread_t thread);
+// All that a thread does once it has its result.
+void __faasm_end(pthread_t self);
 
 #endif

@@ -11,7 +11,7 @@
 #define LOCK_TRIES 4
 
 // Only in programs that use signals. Calls the handlers of those that were sent to this thread; whether there were any.
-__attribute__((weak)) int __faasm_handle_signals(void);
+WEAK int __faasm_handle_signals(void);
 
 // Nanoseconds until a deadline, 0 if it has passed, -1 for never.
 static int64_t time_left(struct Deadline until)
