@@ -18,6 +18,7 @@ use super::log::GuestLog;
 use super::memory::budget::MemoryGrowth;
 use super::memory::regions::InstanceRegions;
 use super::network::guest::GuestNetwork;
+use super::quota::MappingPermit;
 use super::ranks::SeatedRank;
 use super::resources::CallResources;
 use super::runner::InstanceRunner;
@@ -47,6 +48,8 @@ pub struct InstanceState {
     pub libraries: LoadedLibraries,
     /// How many calls back into the guest there are, each within the one before.
     pub callbacks: u32,
+    /// With threads, the mappings of the stacks that those have needed.
+    pub(super) callback_stacks: Vec<MappingPermit>,
     /// Its clocks, once they were read.
     pub clock: OnceLock<UserClock>,
     /// The runtime that it runs on; the current one is that of its timers.
@@ -115,6 +118,7 @@ impl InstanceState {
             memory: None,
             libraries: LoadedLibraries::new(shared.modules.clone(), shared.libraries.clone()),
             callbacks: 0,
+            callback_stacks: Vec::new(),
             clock: OnceLock::new(),
             workers: shared.workers.clone(),
             thread: None,
@@ -136,6 +140,7 @@ impl InstanceState {
             memory: None,
             libraries: self.libraries.sibling(),
             callbacks: 0,
+            callback_stacks: Vec::new(),
             clock: OnceLock::new(),
             workers: self.workers.clone(),
             thread: None,

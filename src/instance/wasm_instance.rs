@@ -76,7 +76,13 @@ impl WasmInstance {
             None => linker.get(&mut self.store, import.module(), import.name()),
         });
         let imports = imports.collect::<wasmtime::Result<Vec<_>>>()?;
-        let instance = Instance::new_async(&mut self.store, &self.module.module, &imports).await?;
+        let made = Instance::new_async(&mut self.store, &self.module.module, &imports).await;
+        // Whatever it is, it ends the call: this store is of no use for another thread.
+        let instance =
+            made.map_err(|error| match error.is::<Trap>() || error.is::<GuestStop>() {
+                true => error,
+                false => refuse(Errno::Failed, format!("a thread could not begin: {error:#}")),
+            })?;
         self.store.data_mut().libraries.program = Some(instance);
         Ok(instance)
     }

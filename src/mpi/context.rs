@@ -4,6 +4,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
+use futures_util::FutureExt;
 use wasmtime::{Caller, Extern, Ref, Val};
 
 use super::api;
@@ -189,10 +190,12 @@ impl<'a> CallContext<'a> {
     pub async fn tested_in_vain(&mut self) {
         let has_threads = self.thread().is_some();
         let rank = self.rank();
+        let gives_way = rank.polling.in_vain(&rank.endpoint);
         if !has_threads {
-            return rank.polling.in_vain(&rank.endpoint).await;
+            return gives_way.await;
         }
-        rank.polling.offer_core(&rank.endpoint);
+        // It goes as far as where it yields: a thread does that to its lane, and without the rank.
+        gives_way.now_or_never();
         self.put_back();
         self.caller.data_mut().release();
         yield_now().await;

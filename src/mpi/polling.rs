@@ -18,17 +18,16 @@ pub struct RankPolling {
 impl RankPolling {
     /// A test has found nothing.
     pub async fn in_vain(&mut self, endpoint: &RankEndpoint) {
-        self.offer_core(endpoint);
+        if endpoint.is_spread() {
+            self.offer_core();
+        }
         tokio::task::yield_now().await;
     }
 
     /// The thread that brings the message may be waiting for this core. One that computes takes a
     /// whole time slice for each offer, so the rank then keeps the core for a quarter of that time:
     /// were it as long, two ranks that poll would take each other for such threads for ever.
-    pub fn offer_core(&mut self, endpoint: &RankEndpoint) {
-        if !endpoint.is_spread() {
-            return;
-        }
+    fn offer_core(&mut self) {
         let before = Instant::now();
         if self.keeps_core.is_some_and(|until| before < until) {
             return;

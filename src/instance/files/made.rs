@@ -141,6 +141,8 @@ impl MadeEntry {
 pub struct TextFacts<'a> {
     /// Bytes of memory that the instance has.
     pub memory: u64,
+    /// How many threads it may run at once.
+    pub threads: u32,
     /// Its user.
     pub user: &'a str,
     /// Its arguments, its own name first.
@@ -154,11 +156,15 @@ impl MadeText {
     pub fn text(self, of: &TextFacts<'_>) -> Vec<u8> {
         let used = of.memory >> 10;
         let text = match self {
-            Self::Processor => {
-                "processor\t: 0\nvendor_id\t: WebAssembly\nmodel name\t: WebAssembly\n\
-                                cpu MHz\t\t: 1000.000\ncache size\t: 1024 KB\ncpu cores\t: 1\n\n"
-                    .to_owned()
-            }
+            Self::Processor => (0..of.threads)
+                .map(|number| {
+                    format!(
+                        "processor\t: {number}\nvendor_id\t: WebAssembly\nmodel name\t: WebAssembly\n\
+                         cpu MHz\t\t: 1000.000\ncache size\t: 1024 KB\ncpu cores\t: {}\n\n",
+                        of.threads
+                    )
+                })
+                .collect(),
             Self::Memory => {
                 let free = MOST - used.min(MOST);
                 format!(

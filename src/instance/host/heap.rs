@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use wasmtime::{AsContextMut, Caller, Func, TypedFunc, Val};
 
-use super::guest;
-use crate::errno::Errno;
+use super::{calls, guest};
+use crate::errno::{CallError, Errno};
 use crate::instance::memory::handle::MemoryHandle;
 use crate::instance::memory::memfd::PAGE;
 use crate::instance::memory::regions::{InstanceRegions, RegionKind};
@@ -122,8 +122,7 @@ pub async fn free(caller: &mut Caller<'_, InstanceState>, pointer: u32) -> wasmt
     }
 }
 
-/// Most calls back into a guest at once, each within the one before: each takes a stack from the
-/// pool.
+/// Most calls back into a guest at once, each within the one before: each takes a stack.
 const MOST_NESTED: u32 = 8;
 
 /// Begins to call back; who does it takes 1 from `callbacks` when the guest is back.
@@ -136,6 +135,17 @@ pub fn enter(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Result<()> {
         )));
     }
     *nested += 1;
+    let state = caller.data_mut();
+    if let Some(thread) = &state.thread
+        && state.callback_stacks.len() < state.callbacks as usize
+    {
+        let place = thread.group.mapping(state).ok_or_else(|| {
+            let why = "a callback needs a stack, and the user has all the mappings that it may have \
+                       on this node; use fewer threads";
+            calls::stop(CallError::new(Errno::Limit, why))
+        })?;
+        state.callback_stacks.push(place);
+    }
     Ok(())
 }
 

@@ -118,6 +118,11 @@ impl ThreadGroup {
         Some(id)
     }
 
+    /// A place for the mappings of a stack or a heap, within the share of the call's user.
+    pub fn mapping(&self, state: &InstanceState) -> Option<MappingPermit> {
+        self.mappings.take(state.call.key.user.as_str())
+    }
+
     fn instance(&self, parent: &InstanceState) -> Option<WasmInstance> {
         let mut instances = self.instances.lock();
         if let Some(idle) = instances.idle.pop() {
@@ -126,7 +131,7 @@ impl ThreadGroup {
         if instances.granted.len() + 1 >= FunctionSettings::MAX_THREADS as usize {
             return None;
         }
-        let place = || self.mappings.take(parent.call.key.user.as_str());
+        let place = || self.mapping(parent);
         instances.granted.push(([place()?, place()?], self.budget.share(THREAD_BYTES)?));
         drop(instances);
         Some(WasmInstance::for_thread(self.module.clone(), parent.sibling()))

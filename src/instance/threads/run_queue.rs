@@ -78,9 +78,12 @@ impl<T> RunQueue<T> {
         }
     }
 
-    /// Takes the thread that has been ready for longest.
-    pub fn take(&mut self) -> Option<(u32, T)> {
-        let id = self.ready.pop_front()?;
+    /// Takes the thread that has been ready for longest. While there are lanes for all, a lane gets the one that it
+    /// ran `last` if it can, whose data its core still has.
+    pub fn take(&mut self, last: Option<u32>) -> Option<(u32, T)> {
+        let last = last.filter(|_| !self.wants_lane());
+        let own = last.and_then(|last| self.ready.iter().position(|id| *id == last));
+        let id = self.ready.remove(own.unwrap_or(0))?;
         let (phase, thread) = self.threads.get_mut(&id)?;
         let thread = thread.take()?;
         *phase = ThreadPhase::Runs;
@@ -117,16 +120,25 @@ mod tests {
         let mut queue = RunQueue::default();
         queue.add(1, 'a');
         queue.add(2, 'b');
-        assert_eq!(queue.take(), Some((1, 'a')));
+        assert_eq!(queue.take(None), Some((1, 'a')));
         queue.wake(1);
         queue.wake(2);
-        assert_eq!((queue.take(), queue.take()), (Some((2, 'b')), None));
+        assert_eq!((queue.take(None), queue.take(None)), (Some((2, 'b')), None));
         assert!(!queue.put_back(2, Some('b')));
         assert!(queue.put_back(1, Some('a')), "a wake while it ran is not lost");
         queue.wake(2);
-        assert_eq!((queue.take(), queue.ready()), (Some((1, 'a')), 1));
+        assert_eq!((queue.take(None), queue.ready()), (Some((1, 'a')), 1));
         assert!(!queue.put_back(1, None));
         queue.wake(1);
         assert_eq!((queue.live(), queue.running(), queue.drain()), (1, 0, vec!['b']));
+    }
+
+    #[test]
+    fn a_lane_keeps_its_thread_only_while_no_other_would_wait_for_that() {
+        let mut queue = RunQueue::default();
+        (1..=3).for_each(|id| queue.add(id, ()));
+        queue.searching = 2;
+        assert_eq!(queue.take(Some(3)), Some((1, ())));
+        assert_eq!(queue.take(Some(3)), Some((3, ())));
     }
 }

@@ -223,7 +223,9 @@ impl ThreadScheduler {
     async fn lane(self: Arc<Self>, mut used: Duration) {
         self.tell_host();
         let permit = Arc::new(LongCallPermit::default());
-        while let Some((id, task)) = self.search(&mut used) {
+        let mut last = None;
+        while let Some((id, task)) = self.search(last, &mut used) {
+            last = Some(id);
             let goes_on = self.run(id, task, &mut used);
             if used >= SLICE {
                 used = Duration::ZERO;
@@ -240,11 +242,15 @@ impl ThreadScheduler {
     }
 
     /// The next thread for a lane; `None` when the lane has ended.
-    fn search(self: &Arc<Self>, used: &mut Duration) -> Option<(u32, ThreadTask)> {
+    fn search(
+        self: &Arc<Self>,
+        last: Option<u32>,
+        used: &mut Duration,
+    ) -> Option<(u32, ThreadTask)> {
         let mut begun = None;
         loop {
             let mut state = self.state.lock();
-            let found = if state.stopped { None } else { state.queue.take() };
+            let found = if state.stopped { None } else { state.queue.take(last) };
             let searched = begun.as_ref().map_or(Duration::ZERO, Instant::elapsed);
             if found.is_some() {
                 *used += searched;

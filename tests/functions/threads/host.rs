@@ -258,3 +258,21 @@ fn threads_of_a_rank_call_mpi_while_others_wait_in_it() {
     }
     node.is_empty();
 }
+
+#[test]
+fn a_module_with_threads_is_told_why_it_loads_no_library_and_which_import_does_not_fit() {
+    let (node, memory) = (ThreadNode::new(), r#"(import "env" "memory" (memory 1 1 shared))"#);
+    let run = |text: String| node.run(&wat::parse_str(text).unwrap().into(), &Upload::default());
+    let outcome = run(format!(
+        r#"(module {memory}
+        (import "faasm" "library_load" (func $load (param i32 i32 i32) (result i32)))
+        (import "faasm" "library_said" (func $said (param i32 i32) (result i32)))
+        (import "faasm" "output_write" (func $write (param i32 i32) (result i32)))
+        (func (export "_start")
+            (drop (call $load (i32.const 0) (i32.const 8) (i32.const 0)))
+            (drop (call $write (i32.const 0) (call $said (i32.const 0) (i32.const 999))))))"#
+    ));
+    assert!(String::from_utf8_lossy(&outcome.output).contains("cannot load libraries"));
+    let misfit = r#"(import "faasm" "input_size" (func (param i64))) (func (export "_start"))"#;
+    fails(run(format!("(module {memory} {misfit})")), Errno::Failed, "faasm::input_size");
+}

@@ -246,6 +246,7 @@ fn made(caller: &mut Caller<'_, InstanceState>, entry: MadeEntry) -> WasiResult<
     let state = caller.data();
     let facts = TextFacts {
         memory,
+        threads: state.thread.as_ref().map_or(1, |thread| thread.group.count),
         user: state.call.key.user.as_str(),
         arguments: &process::args(state),
         clock: process::clock(state, 1).unwrap_or_default(),
