@@ -39,7 +39,8 @@ use_threads() {
 # Sets `openmp` to the options that follow the program's.
 set_openmp_flags() {
     if [ $uses_openmp = no ]; then return; fi
-    if [ $threaded = yes ]; then openmp=(-fopenmp=libomp); else openmp=("${one_thread[@]}"); fi
+    # openmp-ld cannot find the locks of critical sections in bitcode.
+    if [ $threaded = yes ]; then openmp=(-fopenmp=libomp -fno-lto); else openmp=("${one_thread[@]}"); fi
 }
 
 # As wasi-threads has it. How far the memory may grow the node decides.

@@ -25,9 +25,14 @@ void __omp_order(member_t *worker, order_t order)
 
 order_t __omp_await_order(member_t *self)
 {
-    for (uint32_t spins = spins_of(self); spins > 0 && self->order == ORDER_NONE; spins--) {}
-    const bool sleeps = self->order == ORDER_NONE && swap_if(&self->order, ORDER_NONE, ORDER_ASLEEP);
-    self->misses = sleeps ? self->misses + 1 : 0;
+    if (self->order == ORDER_NONE) {
+        uint32_t spins = spins_of(self);
+        while (spins > 0 && self->order == ORDER_NONE)
+            spins--;
+        self->misses = spins ? 0 : self->misses + 1;
+        if (!spins)
+            swap_if(&self->order, ORDER_NONE, ORDER_ASLEEP);
+    }
     while (self->order == ORDER_ASLEEP)
         futex_wait(&self->order, ORDER_ASLEEP);
     return (order_t)atomic_exchange(&self->order, ORDER_NONE);
