@@ -78,6 +78,25 @@ void sum_of_pairs()
     CHECK(sum == std::complex<double>(4950, 100));
 }
 
+// These have no instructions, and take locks.
+void large_atomics()
+{
+    struct Triple {
+        int a, b, c;
+    };
+    std::atomic<__int128> wide{1};
+    std::atomic<Triple> triple{Triple{0, 0, 0}};
+#pragma omp parallel for
+    for (int i = 0; i < 1000; i++) {
+        wide += __int128(1) << 70;
+        Triple old = triple;
+        while (!triple.compare_exchange_weak(old, {old.a + 1, 0, old.c - 1})) {}
+    }
+    __int128 expected = (__int128(1000) << 70) + 1;
+    CHECK(wide.compare_exchange_strong(expected, 5) && wide.exchange(6) == 5 && wide == 6);
+    CHECK(triple.exchange({}).c == -1000);
+}
+
 } // namespace
 
 int main()
@@ -86,6 +105,7 @@ int main()
     objects();
     CHECK(alive == 0);
     exceptions();
+    large_atomics();
     name = "a name that is too long to lie within the string";
 #pragma omp parallel copyin(name)
     CHECK(name.size() > 20);

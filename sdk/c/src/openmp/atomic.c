@@ -97,3 +97,43 @@ void locked_store(size_t size, void *object, void *value, int order)
 {
     locked_exchange(size, object, value, NULL, order);
 }
+
+// Aligned objects of 16 bytes have calls of their own.
+typedef unsigned __int128 wide_t;
+wide_t load_wide(wide_t *object, int order) NAMED(load_16);
+void store_wide(wide_t *object, wide_t value, int order) NAMED(store_16);
+bool compare_exchange_wide(wide_t *object, wide_t *expected, wide_t value, int order, int failure)
+    NAMED(compare_exchange_16);
+
+wide_t load_wide(wide_t *object, int order)
+{
+    wide_t value;
+    locked_load(sizeof value, object, &value, order);
+    return value;
+}
+
+void store_wide(wide_t *object, wide_t value, int order) { locked_store(sizeof value, object, &value, order); }
+
+bool compare_exchange_wide(wide_t *object, wide_t *expected, wide_t value, int order, int failure)
+{
+    return locked_compare_exchange(sizeof value, object, expected, &value, order, failure);
+}
+
+#define UPDATE(name, result)                                                                       \
+    wide_t name##_wide(wide_t *object, wide_t value, int order) NAMED(name##_16);                  \
+    wide_t name##_wide(wide_t *object, wide_t value, int order)                                    \
+    {                                                                                              \
+        word_t *mutex = lock(object);                                                              \
+        const wide_t old = *object;                                                                \
+        *object = (result);                                                                        \
+        mutex_unlock(mutex);                                                                       \
+        return old;                                                                                \
+    }
+
+UPDATE(exchange, value)
+UPDATE(fetch_add, old + value)
+UPDATE(fetch_sub, old - value)
+UPDATE(fetch_and, old & value)
+UPDATE(fetch_or, old | value)
+UPDATE(fetch_xor, old ^ value)
+UPDATE(fetch_nand, ~(old & value))
