@@ -13,7 +13,7 @@ note_threads() {
     -pthread | -pthreads | -mt | -lgomp | -lomp | -liomp5) threads_asked=yes ;;
     -fopenmp | -fopenmp=*) threads_asked=yes uses_openmp=yes ;;
     -fno-openmp) uses_openmp=no ;;
-    -lpthread) if [ $threads_asked = no ]; then threads_asked=library; fi ;;
+    -lpthread | */libpthread.a) if [ $threads_asked = no ]; then threads_asked=library; fi ;;
     esac
 }
 
