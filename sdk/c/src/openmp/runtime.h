@@ -227,7 +227,9 @@ enum { MAX_ARGUMENTS = 127 };
 void __omp_invoke(body_t body, int32_t number, int count, void **arguments);
 
 // waiting.c
-typedef enum { ORDER_NONE, ORDER_ASLEEP, ORDER_RUN, ORDER_HELP, ORDER_END } order_t;
+// The bit that all real orders have.
+enum { ORDER_GIVEN = 4 };
+typedef enum { ORDER_NONE, ORDER_ASLEEP, ORDER_RUN = ORDER_GIVEN, ORDER_HELP, ORDER_END } order_t;
 void __omp_order(member_t *worker, order_t order);
 order_t __omp_await_order(member_t *self);
 void __omp_dock(member_t *self);

@@ -2,19 +2,52 @@
 // brings what they wait for, or a task that they may run, wakes them.
 #include "runtime.h"
 
-// Turns of a spin, of a nanosecond or two each. A spin has to outlast the waking of a thread: else two
-// threads that wait for each other in turn never catch each other awake again.
-enum { SPINS = 40000, ACTIVE_SPINS = 10 * SPINS, SHORT_SPINS = 1000 };
-// After so many spins in vain, as when threads share a core, only each RETRY-th is a long one.
-enum { PATIENCE = 4, RETRY = 16 };
+// A spin has to outlast the waking of a thread on a busy machine: else two threads that wait for each other in
+// turn never catch each other awake again, and each wait costs a sleep.
+static const double SPIN_SECONDS = 200e-6, ACTIVE_SPIN_SECONDS = 2e-3;
+// Turns, of a nanosecond or so, of a short spin, and between a long one's looks at the clock.
+enum { SHORT_TURNS = 2000, TURNS = 20000 };
+// Where spins are in vain, as when threads share a core, ever fewer are long ones: in the end each RETRY-th.
+enum { RETRY = 64 };
 
-static uint32_t spins_of(const member_t *self)
+// Whether a long spin goes on. `until` is 0 at first.
+static bool spins_on(double *until)
 {
+    const double now = omp_get_wtime();
+    if (*until == 0)
+        *until = now + (__omp_settings.wait_policy == WAIT_ACTIVE ? ACTIVE_SPIN_SECONDS : SPIN_SECONDS);
+    return now < *until;
+}
+
+static inline bool is_over(const team_t *team, const wait_t *wait)
+{
+    return (*wait->word & wait->mask) == wait->value || (wait->cancellable && team->cancelled);
+}
+
+// Whether there is something to do for a member that has looked at the first `seen` tasks.
+static inline bool has_news(const team_t *team, const wait_t *wait, uint64_t seen)
+{
+    return is_over(team, wait) || (wait->runs_tasks && team->queued != seen);
+}
+
+// Whether the news came meanwhile.
+static bool spin(member_t *self, const wait_t *wait, uint64_t seen)
+{
+    const team_t *team = self->team;
     if (!self->spins)
-        return 0;
-    if (self->misses >= PATIENCE && self->misses % RETRY != 0)
-        return SHORT_SPINS;
-    return __omp_settings.wait_policy == WAIT_ACTIVE ? ACTIVE_SPINS : SPINS;
+        return false;
+    const bool is_long = (self->misses & (self->misses - 1)) == 0 || self->misses % RETRY == 0;
+    double until = 0;
+    do {
+        for (int turns = is_long ? TURNS : SHORT_TURNS; turns > 0; turns--) {
+            if (has_news(team, wait, seen)) {
+                self->misses = 0;
+                return true;
+            }
+        }
+    } while (is_long && spins_on(&until));
+    self->misses++;
+    return false;
 }
 
 void __omp_order(member_t *worker, order_t order)
@@ -25,14 +58,9 @@ void __omp_order(member_t *worker, order_t order)
 
 order_t __omp_await_order(member_t *self)
 {
-    if (self->order == ORDER_NONE) {
-        uint32_t spins = spins_of(self);
-        while (spins > 0 && self->order == ORDER_NONE)
-            spins--;
-        self->misses = spins ? 0 : self->misses + 1;
-        if (!spins)
-            swap_if(&self->order, ORDER_NONE, ORDER_ASLEEP);
-    }
+    const wait_t given = {&self->order, ORDER_GIVEN, ORDER_GIVEN, .runs_tasks = false};
+    if (self->order == ORDER_NONE && !spin(self, &given, 0))
+        swap_if(&self->order, ORDER_NONE, ORDER_ASLEEP);
     while (self->order == ORDER_ASLEEP)
         futex_wait(&self->order, ORDER_ASLEEP);
     return (order_t)atomic_exchange(&self->order, ORDER_NONE);
@@ -161,17 +189,6 @@ void __omp_dock(member_t *self)
         __omp_wake(primary);
 }
 
-static inline bool is_over(const team_t *team, const wait_t *wait)
-{
-    return (*wait->word & wait->mask) == wait->value || (wait->cancellable && team->cancelled);
-}
-
-// Whether there is something to do for a member that has looked at the first `seen` tasks.
-static inline bool has_news(const team_t *team, const wait_t *wait, uint64_t seen)
-{
-    return is_over(team, wait) || (wait->runs_tasks && team->queued != seen);
-}
-
 static void sleep_once(member_t *self, const wait_t *wait, uint64_t seen)
 {
     team_t *team = self->team;
@@ -196,11 +213,7 @@ void __omp_wait(member_t *self, wait_t wait)
         const uint64_t seen = team->queued;
         if (wait.runs_tasks && seen && __omp_run_queued(self, wait.within))
             continue;
-        uint32_t spins = spins_of(self);
-        while (spins > 0 && !has_news(team, &wait, seen))
-            spins--;
-        self->misses = spins ? 0 : self->misses + 1;
-        if (!spins)
+        if (!spin(self, &wait, seen))
             sleep_once(self, &wait, seen);
     }
 }
