@@ -13,7 +13,7 @@ note_threads() {
     -pthread | -pthreads | -mt | -lgomp | -lomp | -liomp5) threads_asked=yes ;;
     -fopenmp | -fopenmp=*) threads_asked=yes uses_openmp=yes ;;
     -fno-openmp) uses_openmp=no ;;
-    -lpthread) if [ $threads_asked = no ]; then threads_asked=library; fi ;;
+    -lpthread | */libpthread.a) if [ $threads_asked = no ]; then threads_asked=library; fi ;;
     esac
 }
 
@@ -39,7 +39,8 @@ use_threads() {
 # Sets `openmp` to the options that follow the program's.
 set_openmp_flags() {
     if [ $uses_openmp = no ]; then return; fi
-    if [ $threaded = yes ]; then openmp=(-fopenmp=libomp); else openmp=("${one_thread[@]}"); fi
+    # openmp-ld cannot find the locks of critical sections in bitcode.
+    if [ $threaded = yes ]; then openmp=(-fopenmp=libomp -fno-lto); else openmp=("${one_thread[@]}"); fi
 }
 
 # As wasi-threads has it. How far the memory may grow the node decides.
@@ -122,7 +123,7 @@ links_without_need() {
 
 # Only programs without threads can load libraries. One that can do without threads does.
 keep_dlopen() {
-    if ! mentions thread-spawn; then
+    if ! mentions wasi_thread_start; then
         link_without_threads -w "$@"
     elif mentions __kmpc_fork_call && convert_objects no "$@"; then
         warn "the program will have one thread, since it refers to dlopen; FAASM_CC_THREADS=yes gives it threads," \

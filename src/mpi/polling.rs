@@ -37,19 +37,19 @@ impl RankPolling {
 
     /// The part of that which keeps the worker.
     pub fn listen(&mut self, endpoint: &RankEndpoint) {
+        let now = Instant::now();
+        self.offer_core(now);
         if !endpoint.is_spread() {
             return;
         }
-        let now = Instant::now();
-        self.offer_core(now);
         if self.tested.is_some_and(|tested| now - tested < AT_ONCE) {
             endpoint.listen(if others_wait() { now } else { now + LISTEN });
         }
         self.tested = Some(Instant::now());
     }
 
-    /// The thread that brings the message may be waiting for this core. One that computes takes a
-    /// whole time slice for each offer, so the rank then keeps the core for a quarter of that time:
+    /// The thread that sends or brings the message may be waiting for this core. One that computes
+    /// takes a whole time slice for each offer, so the rank then keeps the core for a quarter of that time:
     /// were it as long, two ranks that poll would take each other for such threads for ever.
     fn offer_core(&mut self, before: Instant) {
         if self.keeps_core.is_some_and(|until| before < until) {

@@ -36,6 +36,8 @@ const SHORT_FRAME: usize = 16 << 10;
 /// Frames that follow each other within this time are a burst: they are left to the hub, which
 /// sends many in one packet.
 const BURST: Duration = Duration::from_micros(8);
+/// So are all frames while more requests than these are under way.
+const FEW_REQUESTS: usize = 2;
 
 /// What belongs to one service of a connection.
 pub(super) struct ServiceLane {
@@ -239,17 +241,20 @@ impl PeerLink {
             let here = Handle::try_current().is_ok_and(|handle| handle.id() == self.runtime);
             return self.append(service, frame, reserve, here);
         }
-        let turn = self.send_turn(&frame);
+        let turn = self.send_turn(service, &frame);
         let appended = self.append(service, frame, reserve, turn.is_some());
         drop(turn);
         *self.last_frame.lock() = Instant::now();
         appended
     }
 
-    fn send_turn(&self, frame: &OutgoingFrame<'_>) -> Option<SendTurn<'_>> {
+    fn send_turn(&self, service: ServiceId, frame: &OutgoingFrame<'_>) -> Option<SendTurn<'_>> {
         let is_short = frame.head.len() + frame.body.len() <= SHORT_FRAME;
         let is_alone = self.last_frame.lock().elapsed() >= BURST;
-        (is_short && is_alone).then(|| self.hub.send_turn())?
+        let is_calm = |lane: &ServiceLane| lane.answering.load(Ordering::Relaxed) <= FEW_REQUESTS;
+        let is_calm =
+            || self.lanes.iter().all(is_calm) && self.lane(service).pending.len() <= FEW_REQUESTS;
+        (is_short && is_alone && is_calm()).then(|| self.hub.send_turn())?
     }
 
     fn append(

@@ -52,14 +52,10 @@ impl ShardDriver {
             }
             self.send();
             self.sync(now);
-            if idle && self.apply_after.is_empty() {
+            if idle {
                 return false;
             }
-            if idle {
-                self.apply_rest(now);
-            }
         }
-        self.apply_rest(now);
         true
     }
 

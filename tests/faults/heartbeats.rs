@@ -37,7 +37,8 @@ fn no_election_and_no_lost_call_while_data_and_guests_take_all_they_can() {
             let (cluster, over, input) = (&cluster, &over, &input);
             threads.spawn(move || {
                 while !over.load(Ordering::Acquire) {
-                    let answer = cluster.invoke(node, "echo", &format!("node=n{}", node % 3 + 1), input);
+                    let answer =
+                        cluster.invoke(node, "echo", &format!("node=n{}", node % 3 + 1), input);
                     assert!(answer.status == 200 && answer.body == *input, "{}", answer.status);
                     std::thread::sleep(Duration::from_millis(10));
                 }

@@ -1,5 +1,4 @@
-//! The worker that lingers: one at a time, for a short while, and only as long as work came in time
-//! before and nobody else wanted its core.
+//! The worker that lingers: one at a time, for a short while, and only as long as that has paid.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,12 +9,11 @@ use parking_lot::Mutex;
 use super::turn::GuestRun;
 use crate::instance::spin::SpinHistory;
 
-/// How long a worker lingers: longer than a round trip to a near node, or it would never pay.
-const LINGER: Duration = Duration::from_micros(100);
-/// How often it offers its core to other threads.
-const OFFER_EVERY: Duration = Duration::from_micros(20);
-/// An offer that takes longer was taken.
-const TAKEN: Duration = Duration::from_micros(10);
+/// How long a worker lingers. A call to a near node that still sleeps must fit, or two nodes would
+/// never both linger.
+const LINGER: Duration = Duration::from_micros(250);
+/// How often it offers its core: the thread that it waits for may be on the same one.
+const OFFER_EVERY: Duration = Duration::from_micros(10);
 
 /// Reads the network on this thread until the time, or until the function says that it is done;
 /// returns whether it did.
@@ -51,34 +49,36 @@ impl IdleLookout {
         Ok(())
     }
 
-    /// Lingers until `has_work` says so or a guest is given, if that is worth it.
-    pub fn linger(&self, has_work: impl Fn() -> bool) -> Option<GuestRun> {
+    /// Lingers until `has_work` says so or a guest is given, if that is worth it. It was not when
+    /// `others_wait` ends it: then the node is busy, and has better uses for the core.
+    pub fn linger(
+        &self,
+        has_work: impl Fn() -> bool,
+        others_wait: impl Fn() -> bool,
+    ) -> Option<GuestRun> {
         let _manned = self.manned.try_lock().filter(|_| self.history.is_good())?;
-        let begun = Instant::now();
-        let mut now = begun;
-        while now < begun + LINGER {
-            let given = self.look_until(now + OFFER_EVERY, &has_work);
-            if given.is_some() || has_work() {
-                self.history.was(false);
-                return given;
-            }
-            // Meanwhile others read the network and take guests.
-            let offered = Instant::now();
-            std::thread::yield_now();
-            now = Instant::now();
-            if now > offered + TAKEN {
+        let is_over = || has_work() || others_wait();
+        let mut now = Instant::now();
+        let until = now + LINGER;
+        let mut given = None;
+        while now < until {
+            given = self.look_until(now + OFFER_EVERY, &is_over);
+            if given.is_some() || is_over() {
                 break;
             }
+            // Meanwhile others read the network and take guests.
+            std::thread::yield_now();
+            now = Instant::now();
         }
-        self.history.was(true);
-        None
+        self.history.was(now >= until || (given.is_none() && !has_work()));
+        given
     }
 
-    fn look_until(&self, until: Instant, has_work: &impl Fn() -> bool) -> Option<GuestRun> {
+    fn look_until(&self, until: Instant, is_over: &impl Fn() -> bool) -> Option<GuestRun> {
         self.takes.store(true, Ordering::Relaxed);
-        let mut done = || has_work() || !self.takes.load(Ordering::Relaxed);
+        let mut done = || is_over() || !self.takes.load(Ordering::Relaxed);
         match self.receive.get() {
-            Some(receive) => drop(receive(until, &mut done)),
+            Some(receive) => _ = receive(until, &mut done),
             None => {
                 while !done() && Instant::now() < until {
                     std::hint::spin_loop();

@@ -26,6 +26,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use tokio::runtime::Handle;
+use tokio::task::coop::unconstrained;
 
 use lingering::IdleLookout;
 pub use lingering::ReceiveUntil;
@@ -34,7 +35,7 @@ use turn::{GuestQueue, WorkerTurn};
 use waker::GuestWaker;
 
 /// How long a task goes on by itself, and how long while other guests wait for a worker.
-const SLICE: Duration = Duration::from_micros(1_000);
+const SLICE: Duration = Duration::from_millis(20);
 const SLICE_AMONG_OTHERS: Duration = Duration::from_micros(100);
 
 /// What the tasks that carry guests share.
@@ -61,11 +62,20 @@ impl GuestCarriers {
         }
     }
 
+    /// The same for a guest that is to run beside the one here, which goes on.
+    pub fn start_beside(&self, guest: GuestRun) {
+        if let Err(guest) = self.lookout.give(guest) {
+            self.queue.assign(guest, None);
+            offer_woken();
+        }
+    }
+
     /// Runs guests until the first of them has ended, and those that follow it here.
     pub async fn carry(&self, guests: CarriedGuests) {
         let (guest, mut chained) = guests.into_parts();
         let mut carrier = GuestCarrier::new(self, guest);
-        poll_fn(|cx| carrier.poll(cx.waker(), chained.take())).await;
+        // It has slices of its own. tokio's budget would keep a guest from what is ready for it.
+        unconstrained(poll_fn(|cx| carrier.poll(cx.waker(), chained.take()))).await;
     }
 }
 
@@ -90,8 +100,16 @@ impl<'a> GuestCarrier<'a> {
             let slice = if self.all.queue.has_waiting() { SLICE_AMONG_OTHERS } else { SLICE };
             begun.elapsed() < slice
         };
-        // A guest that is woken while it runs gives way to others.
-        while !self.poll_guest() && self.find_work(&turn, &has_time) && has_time() {}
+        loop {
+            let goes_on = match self.poll_guest() {
+                // It gives way, if there is anybody.
+                true => !others_wait(),
+                false => self.find_work(&turn, &has_time),
+            };
+            if !(goes_on && has_time()) {
+                break;
+            }
+        }
         drop(turn);
         if self.guest.is_none() {
             return Poll::Ready(());
@@ -123,7 +141,7 @@ impl<'a> GuestCarrier<'a> {
                     self.guest = Some(next);
                     self.waker.wake_by_ref();
                 }
-                Some(next) => self.run_beside(next, turn),
+                Some(next) => self.run_chained(next, turn),
                 None if self.linger(turn) => {}
                 None => return false,
             }
@@ -133,7 +151,7 @@ impl<'a> GuestCarrier<'a> {
     }
 
     /// Runs a guest up to its first wait. Its own actor polls it again, with a waker that counts.
-    fn run_beside(&self, mut guest: GuestRun, turn: &WorkerTurn) {
+    fn run_chained(&self, mut guest: GuestRun, turn: &WorkerTurn) {
         let poll = || guest.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         // The hook has logged a panic, and a guest that is dropped tells its caller.
         if let Ok(Poll::Pending) = catch_unwind(AssertUnwindSafe(poll)) {
@@ -144,11 +162,11 @@ impl<'a> GuestCarrier<'a> {
     /// Returns whether work has come for this task.
     fn linger(&self, turn: &WorkerTurn) -> bool {
         let has_work = || self.is_woken() || turn.has_next();
-        let others_wait = || self.all.queue.has_waiting();
-        if others_wait() {
+        let queue_waits = || self.all.queue.has_waiting();
+        if queue_waits() {
             return false;
         }
-        if let Some(guest) = self.all.lookout.linger(|| has_work() || others_wait()) {
+        if let Some(guest) = self.all.lookout.linger(has_work, queue_waits) {
             turn.set_next(guest);
         }
         has_work()

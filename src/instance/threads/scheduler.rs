@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use tracing::Instrument;
 
 use super::run_queue::RunQueue;
-use crate::instance::carrier::{GuestCarriers, offer_woken, others_wait};
+use crate::instance::carrier::{GuestCarriers, others_wait};
 use crate::instance::count::TICK;
 use crate::instance::job::{CallControl, CallHost, ticks};
 use crate::instance::runner::InstanceRunner;
@@ -207,12 +207,10 @@ impl ThreadScheduler {
         state.queue.searching += 1;
         let used = std::mem::take(&mut state.used);
         drop(state);
-        // Threads share the task, and must not be made to yield for what others of them did.
-        let lane = tokio::task::coop::unconstrained(self.clone().lane(used));
-        self.carriers.start(Box::pin(lane.instrument(self.span.clone())));
-        if lanes > 1 {
-            // The lane here goes on.
-            offer_woken();
+        let lane = Box::pin(self.clone().lane(used).instrument(self.span.clone()));
+        match lanes {
+            1 => self.carriers.start(lane),
+            _ => self.carriers.start_beside(lane),
         }
     }
 
@@ -224,7 +222,9 @@ impl ThreadScheduler {
     async fn lane(self: Arc<Self>, mut used: Duration) {
         self.tell_host();
         let permit = Arc::new(LongCallPermit::default());
-        while let Some((id, task)) = self.search(&mut used) {
+        let mut last = None;
+        while let Some((id, task)) = self.search(last, &mut used) {
+            last = Some(id);
             let goes_on = self.run(id, task, &mut used);
             if used >= SLICE {
                 used = Duration::ZERO;
@@ -241,11 +241,15 @@ impl ThreadScheduler {
     }
 
     /// The next thread for a lane; `None` when the lane has ended.
-    fn search(self: &Arc<Self>, used: &mut Duration) -> Option<(u32, ThreadTask)> {
+    fn search(
+        self: &Arc<Self>,
+        last: Option<u32>,
+        used: &mut Duration,
+    ) -> Option<(u32, ThreadTask)> {
         let mut begun = None;
         loop {
             let mut state = self.state.lock();
-            let found = if state.stopped { None } else { state.queue.take() };
+            let found = if state.stopped { None } else { state.queue.take(last) };
             let searched = begun.as_ref().map_or(Duration::ZERO, Instant::elapsed);
             if found.is_some() {
                 *used += searched;
