@@ -3,6 +3,7 @@
 
 use std::future::{poll_fn, ready};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -29,11 +30,22 @@ pub(super) struct GuestHost {
     live: Arc<LiveCall>,
     /// By the handles that the function was given.
     children: Mutex<Vec<ChildCall>>,
+    has_threads: AtomicBool,
 }
 
 impl GuestHost {
     pub fn new(calls: Arc<Calls>, live: Arc<LiveCall>) -> Arc<Self> {
-        Arc::new(Self { calls, live, children: Mutex::default() })
+        Arc::new(Self {
+            calls,
+            live,
+            children: Mutex::default(),
+            has_threads: AtomicBool::new(false),
+        })
+    }
+
+    /// Gives the slot back for a wait, unless other threads of the call may go on.
+    fn pause(&self) -> Option<SlotPause<'_>> {
+        (!self.has_threads.load(Ordering::Relaxed)).then(|| SlotPause::begin(&self.live))
     }
 
     fn child(&self, handle: u32) -> Result<ChildCall, Errno> {
@@ -85,7 +97,7 @@ impl GuestHost {
         if let Some(first) = ends().find_map(|(at, end)| Some((at, end.ended()?))) {
             return Ok(first);
         }
-        let _pause = SlotPause::begin(&self.live);
+        let _pause = self.pause();
         let first = poll_fn(|cx| {
             let mut polled = ends().map(|(at, end)| end.poll(cx.waker()).map(|end| (at, end)));
             polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
@@ -111,7 +123,7 @@ impl CallHost for GuestHost {
         Box::pin(async move {
             let (call, mut pending) = made?;
             if pending.refused.is_some() {
-                let _pause = SlotPause::begin(&self.live);
+                let _pause = self.pause();
                 pending.taken().await?;
             }
             let mut children = self.children.lock();
@@ -168,6 +180,10 @@ impl CallHost for GuestHost {
 
     fn resumed(&self) {
         self.live.set_waiting(false);
+    }
+
+    fn has_threads(&self) {
+        self.has_threads.store(true, Ordering::Relaxed);
     }
 
     fn long_running(&self) {

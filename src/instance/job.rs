@@ -113,6 +113,9 @@ pub trait CallHost: Send + Sync {
     fn waiting(&self);
     /// The wait is over.
     fn resumed(&self);
+    /// Told when the call has threads: from then on only `waiting` says that it waits, since a wait for a child is
+    /// that of one thread.
+    fn has_threads(&self) {}
     /// Told once when the call ran 20 ms without waiting: it stops counting as a start.
     fn long_running(&self);
     /// Told when the call really begins to run.

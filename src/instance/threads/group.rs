@@ -176,6 +176,7 @@ impl ThreadedInstance {
             CallError::new(Errno::Full, format!("this node can map no more memory: {error}"))
         })?;
         let count = state.thread_count();
+        state.host.has_threads();
         let call = (state.host.clone(), state.control.clone());
         let group = Arc::new(ThreadGroup {
             memory,
