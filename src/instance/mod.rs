@@ -66,7 +66,7 @@ use std::sync::Arc;
 
 use tracing::Instrument;
 
-pub use carrier::{ReceiveUntil, offer_woken, others_wait};
+pub use carrier::{ReceiveUntil, do_not_linger, offer_woken, others_wait};
 pub use ending::GuestStop;
 pub use job::{
     CallControl, CallDescription, CallHost, ChainTarget, EndReason, FunctionJob, JobOutcome,

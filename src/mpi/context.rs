@@ -14,7 +14,9 @@ use super::memory::RankMemory;
 use super::rank::MpiRank;
 use super::turns;
 use crate::instance::host::{guest, heap, waits};
-use crate::instance::{GuestStop, GuestThread, InstanceState, SeatedRank, yield_now};
+use crate::instance::{
+    GuestStop, GuestThread, InstanceState, SeatedRank, do_not_linger, yield_now,
+};
 
 /// Most arguments of a function of the standard.
 const MOST: usize = 16;
@@ -202,6 +204,10 @@ impl<'a> CallContext<'a> {
 
     /// A rank that this one woke comes next on this worker, unless another thread goes on there.
     fn gives_way(&self) {
+        // Ranks of one node sleep when they share a core, so that they come to share a worker.
+        if self.rank.as_ref().is_some_and(|rank| !rank.endpoint.is_spread()) {
+            do_not_linger();
+        }
         let state = self.caller.data();
         match state.thread.as_ref().is_none_or(GuestThread::is_alone) {
             true => turns::gives_way(),

@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use super::engine::RankEndpoint;
-use crate::instance::others_wait;
+use crate::instance::{others_wait, yield_now};
 
 /// A program that comes back within this time has nothing else to do.
 const AT_ONCE: Duration = Duration::from_micros(2);
@@ -30,7 +30,8 @@ impl RankPolling {
     pub async fn in_vain(&mut self, endpoint: &RankEndpoint) {
         self.listen(endpoint);
         if others_wait() {
-            tokio::task::yield_now().await;
+            // Not tokio's: a rank that is put off there does not count among those that wait.
+            yield_now().await;
             self.tested = self.tested.map(|_| Instant::now());
         }
     }

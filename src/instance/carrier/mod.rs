@@ -30,7 +30,7 @@ use tokio::task::coop::unconstrained;
 
 use lingering::IdleLookout;
 pub use lingering::ReceiveUntil;
-pub use turn::{CarriedGuests, GuestRun, offer_woken, others_wait};
+pub use turn::{CarriedGuests, GuestRun, do_not_linger, offer_woken, others_wait};
 use turn::{GuestQueue, WorkerTurn};
 use waker::GuestWaker;
 
@@ -163,7 +163,7 @@ impl<'a> GuestCarrier<'a> {
     fn linger(&self, turn: &WorkerTurn) -> bool {
         let has_work = || self.is_woken() || turn.has_next();
         let queue_waits = || self.all.queue.has_waiting();
-        if queue_waits() {
+        if queue_waits() || turn.sleeps_at_once() {
             return false;
         }
         if let Some(guest) = self.all.lookout.linger(has_work, queue_waits) {

@@ -17,6 +17,8 @@ thread_local! {
     static NEXT: RefCell<Option<GuestRun>> = const { RefCell::new(None) };
     /// Whether a guest was woken or assigned here, and not offered since.
     static WOKE: Cell<bool> = const { Cell::new(false) };
+    /// Whether the guest here wants its task to sleep at once.
+    static SLEEPS: Cell<bool> = const { Cell::new(false) };
 }
 
 /// The guests that wait for a worker.
@@ -114,7 +116,13 @@ impl WorkerTurn {
         QUEUE.set(Some(queue.clone()));
         NEXT.set(next);
         WOKE.set(false);
+        SLEEPS.set(false);
         Self(())
+    }
+
+    /// Whether a guest has said [`do_not_linger`].
+    pub fn sleeps_at_once(&self) -> bool {
+        SLEEPS.get()
     }
 
     /// Whether a guest is kept to run next.
@@ -152,6 +160,11 @@ pub fn offer_woken() {
         queue.assign_next();
         queue.offer();
     });
+}
+
+/// The guest here is about to wait, and knows that spinning does not pay.
+pub fn do_not_linger() {
+    SLEEPS.set(true);
 }
 
 /// Whether other guests may be waiting for this worker.
