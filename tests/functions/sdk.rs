@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 
 use crate::guests::guest;
 use crate::ranks::Ranks;
-use wasmparser::{Parser, Payload};
+use wasmparser::{Parser, Payload, TypeRef};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
@@ -34,7 +34,11 @@ fn doors_of(wasm: &[u8]) -> (BTreeSet<String>, BTreeSet<String>) {
     for payload in Parser::new(0).parse_all(wasm) {
         match payload.unwrap() {
             Payload::ImportSection(section) => {
-                imports.extend(section.into_imports().map(|i| door_of(&i.unwrap())));
+                // A program with threads imports its memory, which is nothing that the linker missed.
+                let all = section.into_imports().map(Result::unwrap);
+                imports.extend(
+                    all.filter(|i| !matches!(i.ty, TypeRef::Memory(_))).map(|i| door_of(&i)),
+                );
             }
             Payload::ExportSection(section) => {
                 exports.extend(section.into_iter().map(|e| e.unwrap().name.to_owned()));
