@@ -32,7 +32,8 @@ struct RecordEntry {
 #[derive(Debug)]
 pub struct RecordTable {
     bounds: RecordLimits,
-    kept: HashMap<CallId, RecordEntry>,
+    /// Boxed: when the map grows, every request of the node waits for its entries to move.
+    kept: HashMap<CallId, Box<RecordEntry>>,
     order: VecDeque<(Instant, CallId)>,
     bytes: usize,
 }
@@ -54,7 +55,7 @@ impl RecordTable {
     fn put(&mut self, entry: RecordEntry) {
         let (now, call) = (entry.at, entry.stored.record.call);
         self.bytes += entry.stored.bytes();
-        if let Some(old) = self.kept.insert(call, entry) {
+        if let Some(old) = self.kept.insert(call, Box::new(entry)) {
             self.bytes -= old.stored.bytes();
         }
         self.order.push_back((now, call));
