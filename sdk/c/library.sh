@@ -51,9 +51,9 @@ build_library() {
     grep -ohE '\b(P?MPIX?_[A-Z]|__faasm_)[A-Za-z0-9_]*\(' "$sdk"/include/{mpi,mpi-ext,faasm/host_interface}.h |
         tr -d '(' | sort -u >"$build/host.names"
     # In a program without exceptions a throw ends the call; most of the C++ library's headers have one.
-    printf '__cxa_%s\n' allocate_exception throw >>"$build/host.names"
+    printf '__cxa_%s\n' allocate_exception throw begin_catch >>"$build/host.names"
     if [ $exceptions = no ]; then
-        printf '__cxa_%s\n' free_exception {begin,end}_catch rethrow >>"$build/host.names"
+        printf '__cxa_%s\n' free_exception end_catch rethrow >>"$build/host.names"
     fi
     if [ -n "$builtins" ]; then
         mkdir -p "$build/resource/lib/wasm32-unknown-wasip1"
