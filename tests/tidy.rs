@@ -28,6 +28,7 @@ const BASE: &[&str] = &[
     "errno",
     "id",
     "ranges",
+    "log_files",
     "rendezvous",
     "telemetry",
 ];
@@ -41,6 +42,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("backoff", &[]),
     ("budget", &[]),
     ("ranges", &[]),
+    ("log_files", &[]),
     ("rendezvous", &["id"]),
     ("config", &["id", "errno"]),
     ("actor", &["id", "errno"]),

@@ -8,10 +8,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use raft::eraftpb::Entry;
-use raft_engine::{Command, Config, Engine, LogBatch, MessageExt, ReadableSize};
+use raft_engine::{Command, Config, LogBatch, MessageExt, ReadableSize};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::StoreError;
+use crate::log_files::{self, LogEngine};
 use crate::wire;
 use crate::wire::shards::ShardId;
 
@@ -82,7 +83,7 @@ pub enum LogStep<'a> {
 
 /// The engine.
 pub struct ShardLog {
-    engine: Engine,
+    engine: LogEngine,
     failed: AtomicBool,
     /// Removed records that the engine has again: see [`ShardLog::remove_again`].
     back: Mutex<Vec<(ShardId, u64)>>,
@@ -100,10 +101,9 @@ impl ShardLog {
             recovery_threads: 2,
             // Records are mostly bytes of values, which compress badly.
             batch_compression_threshold: ReadableSize(0),
-            enable_log_recycle: false,
             ..Config::default()
         };
-        let opened = catch_unwind(AssertUnwindSafe(|| Engine::open(config)));
+        let opened = catch_unwind(AssertUnwindSafe(|| log_files::open(config)));
         let engine = opened.unwrap_or_else(|_| {
             Err(raft_engine::Error::Corruption(
                 "the engine gave up; its message is on stderr".into(),
