@@ -6,7 +6,6 @@ use bytes::{BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::blocking::blocking;
 use super::remote::RemoteBlobs;
 use super::transfer_error::TransferError;
 use super::{MAX_BLOB, metrics};
@@ -137,7 +136,7 @@ where
     Ok(to.shutdown().await?)
 }
 
-/// Reads the `len` bytes of a blob and checks that they are it. The caller has checked `len`
+/// Reads the `len` bytes of a blob, and hashes them as they come to check that they are it. The caller has checked `len`
 /// against [`MAX_BLOB`] and made room for it.
 pub async fn receive_blob<R>(from: &mut R, hash: BlobHash, len: u64) -> Result<Bytes, TransferError>
 where
@@ -146,19 +145,25 @@ where
     let size = usize::try_from(len).map_err(|_| TransferError::TooBig(len))?;
     // Pages that no byte came for are never touched, and cost nothing.
     let mut bytes = BytesMut::with_capacity(size);
-    while bytes.len() < size {
-        let most = CHUNK.min(size - bytes.len());
-        if from.read_buf(&mut (&mut bytes).limit(most)).await? == 0 {
-            return Err(TransferError::Ended { got: bytes.len() as u64, len });
+    let (mut hasher, mut hashed) = (blake3::Hasher::new(), 0);
+    while hashed < size {
+        let end = size.min(hashed + CHUNK);
+        while bytes.len() < end {
+            let most = end - bytes.len();
+            if from.read_buf(&mut (&mut bytes).limit(most)).await? == 0 {
+                return Err(TransferError::Ended { got: bytes.len() as u64, len });
+            }
         }
+        hasher.update(&bytes[hashed..]);
+        hashed = end;
+        // That took some 100 µs of the control runtime.
+        tokio::task::yield_now().await;
     }
-    let bytes = bytes.freeze();
-    let checked = bytes.clone();
-    if blocking(move || Ok(BlobHash::of(&checked))).await? != hash {
+    if BlobHash(hasher.finalize().into()) != hash {
         return Err(TransferError::WrongHash);
     }
     ::metrics::counter!(metrics::RECEIVED_BYTES).increment(len);
-    Ok(bytes)
+    Ok(bytes.freeze())
 }
 
 /// Writes a reply with its length before it.

@@ -23,6 +23,8 @@ pub(super) const HEADER: usize = 20;
 pub(super) const MAX_BODY: usize = INLINE_MAX + (1 << 20);
 /// Longest text of a [`FrameKind::Failure`].
 pub(super) const MAX_FAILURE: usize = 512;
+/// A reply with a body of so many bytes is handed out before it, and the body as it comes.
+const LONG_REPLY: usize = 128 << 10;
 /// A head buffer that grew beyond this for a rare large head is freed after it.
 const KEEP_HEAD: usize = 64 << 10;
 
@@ -51,6 +53,8 @@ pub(super) struct Frame<'a> {
     pub head: &'a [u8],
     /// The bytes beside it, in memory of their own.
     pub body: Bytes,
+    /// Or so many that follow, for [`FrameDecoder::piece`].
+    pub follows: usize,
 }
 
 /// What a header says.
@@ -59,6 +63,7 @@ struct FrameHeader {
     kind: FrameKind,
     head: usize,
     body: usize,
+    follows: usize,
     id: u64,
 }
 
@@ -105,7 +110,8 @@ fn parse_header(bytes: &[u8; HEADER]) -> Result<FrameHeader, MalformedMessage> {
     if (id == 0) != (kind == FrameKind::Message) {
         return Err(malformed(format!("request id {id} does not go with {kind:?}")));
     }
-    Ok(FrameHeader { kind, head, body, id })
+    let follows = if kind == FrameKind::Reply && body >= LONG_REPLY { body } else { 0 };
+    Ok(FrameHeader { kind, head, body: body - follows, follows, id })
 }
 
 fn malformed(why: String) -> MalformedMessage {
@@ -122,6 +128,8 @@ pub(super) struct FrameDecoder {
     body: BytesMut,
     /// The last frame was handed out: its head is to be cleared.
     done: bool,
+    /// Bytes of its body that are still to come.
+    follows: usize,
 }
 
 impl FrameDecoder {
@@ -134,15 +142,27 @@ impl FrameDecoder {
             head: AlignedVec::new(),
             body: BytesMut::new(),
             done: false,
+            follows: 0,
         }
     }
 
+    /// Takes from the front of `input` what it has of the body that follows the last frame.
+    pub(super) fn piece(&mut self, input: &mut Bytes) -> Option<Bytes> {
+        let len = self.follows.min(input.len());
+        self.follows -= len;
+        (len > 0).then(|| input.split_to(len))
+    }
+
     /// Takes bytes from the front of `input` until a frame is whole. `None` when they are used up
-    /// first. After an error the stream is of no use.
+    /// first. Pieces that nobody took are passed over. After an error the stream is of no use.
     pub(super) fn next(
         &mut self,
         input: &mut Bytes,
     ) -> Result<Option<Frame<'_>>, MalformedMessage> {
+        self.piece(input);
+        if self.follows > 0 {
+            return Ok(None);
+        }
         if self.done {
             self.restart();
         }
@@ -165,12 +185,14 @@ impl FrameDecoder {
         }
         self.done = true;
         let body = std::mem::take(&mut self.body).freeze();
-        Ok(Some(Frame { kind: header.kind, id: header.id, head: &self.head, body }))
+        let FrameHeader { kind, id, follows, .. } = header;
+        self.follows = follows;
+        Ok(Some(Frame { kind, id, head: &self.head, body, follows }))
     }
 
     /// Whether the stream may end here.
     pub(super) fn is_between_frames(&self) -> bool {
-        self.done || self.filled == 0
+        self.follows == 0 && (self.done || self.filled == 0)
     }
 
     fn take_header(&mut self, input: &mut Bytes) -> Result<Option<FrameHeader>, MalformedMessage> {
@@ -249,6 +271,20 @@ mod tests {
         for step in 1..60 {
             assert_eq!(decode(&bytes, step).unwrap(), whole, "pieces of {step}");
         }
+    }
+
+    #[test]
+    fn a_long_reply_is_handed_out_before_its_body() {
+        let long = encode(FrameKind::Reply, 1, b"head", &vec![9; LONG_REPLY]);
+        let mut input = Bytes::from([long, some_frames()].concat());
+        let mut decoder = FrameDecoder::new();
+        let mut first = input.split_to(100);
+        let frame = decoder.next(&mut first).unwrap().unwrap();
+        assert_eq!((frame.head, frame.follows), (&b"head"[..], LONG_REPLY));
+        assert_eq!(decoder.piece(&mut first).unwrap(), [9; 76][..]);
+        assert!(!decoder.is_between_frames());
+        assert_eq!(decoder.piece(&mut input).unwrap().len(), LONG_REPLY - 76);
+        assert_eq!(decoder.next(&mut input).unwrap().unwrap().kind, FrameKind::Message);
     }
 
     #[test]

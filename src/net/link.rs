@@ -21,7 +21,7 @@ use crate::net::frame::{self, FrameKind, MAX_FAILURE};
 use crate::net::hub::{DataHub, SendTurn};
 use crate::net::metrics::LinkMetrics;
 use crate::net::outbox::{LentStream, OutboxError, OutgoingFrame, StreamOutbox};
-use crate::net::pending::{self, MAX_PENDING, PendingRequests};
+use crate::net::pending::{self, MAX_PENDING, PendingRequests, RequestOutcome};
 use crate::net::plane::Plane;
 use crate::net::{Peer, Replier, RequestError, SendError, ServiceId};
 use crate::wire::{WireEncode, encode_into};
@@ -352,12 +352,12 @@ pub(super) struct RequestTicket {
     link: Arc<PeerLink>,
     service: ServiceId,
     id: u64,
-    answer: tokio::sync::oneshot::Receiver<Result<crate::net::Reply, RequestError>>,
+    answer: tokio::sync::oneshot::Receiver<RequestOutcome>,
 }
 
 impl RequestTicket {
     /// Waits for the answer.
-    pub(super) async fn answer(mut self) -> Result<crate::net::Reply, RequestError> {
+    pub(super) async fn answer(mut self) -> RequestOutcome {
         let lost = RequestError::Lost(self.link.peer.node);
         (&mut self.answer).await.unwrap_or(Err(lost))
     }

@@ -37,6 +37,7 @@ mod pending;
 mod plane;
 mod port;
 mod renew;
+mod reply_body;
 mod serving;
 mod setup;
 mod shared;
@@ -68,6 +69,7 @@ pub use hub::PacketReceiver;
 pub use identity::{CertificateAuthority, NodeIdentity, cluster_named};
 pub use identity_error::IdentityError;
 pub use peers::{Peer, PeerStatus, PeerTable};
+pub use reply_body::ReplyBody;
 pub use setup::NetSetup;
 pub use slots::PeerSpec;
 
@@ -228,11 +230,11 @@ pub struct BulkStream {
 
 /// An answer: its archive and its bulk bytes.
 #[derive(Debug, Clone)]
-pub struct Reply {
+pub struct Reply<B = Bytes> {
     /// The archive; read it with [`crate::wire::decode`].
     pub head: Bytes,
     /// Bytes beside it.
-    pub body: Bytes,
+    pub body: B,
 }
 
 /// This node's connections. Cheap to clone. When the last clone is dropped, all connections
@@ -349,6 +351,23 @@ impl Net {
         body: Bytes,
         deadline: Instant,
     ) -> Result<Reply, RequestError> {
+        let ticket = self.shared.link(to)?.request(service, head, body)?;
+        let whole = async {
+            let Reply { head, body } = ticket.answer().await?;
+            Ok(Reply { head, body: body.whole().await.ok_or(RequestError::Lost(to))? })
+        };
+        self.by(deadline, to, whole).await?
+    }
+
+    /// The same, but it waits only for the answer's head. Its bytes need a deadline of their own.
+    pub async fn request_head<T: WireEncode>(
+        &self,
+        to: NodeId,
+        service: ServiceId,
+        head: &T,
+        body: Bytes,
+        deadline: Instant,
+    ) -> Result<Reply<ReplyBody>, RequestError> {
         let ticket = self.shared.link(to)?.request(service, head, body)?;
         self.by(deadline, to, ticket.answer()).await?
     }

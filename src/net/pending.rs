@@ -5,12 +5,13 @@ use std::collections::HashMap;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::net::{Reply, RequestError};
+use crate::net::{Reply, ReplyBody, RequestError};
 
 /// Most requests under way to one peer and service, on either side.
 pub(super) const MAX_PENDING: usize = 65_536;
 
-type ReplyWaiter = oneshot::Sender<Result<Reply, RequestError>>;
+/// What comes of a request.
+pub(super) type RequestOutcome = Result<Reply<ReplyBody>, RequestError>;
 
 /// Why a request was not entered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,14 +32,12 @@ pub(super) struct PendingRequests {
 struct PendingInner {
     last: u64,
     closed: bool,
-    waiters: HashMap<u64, ReplyWaiter>,
+    waiters: HashMap<u64, oneshot::Sender<RequestOutcome>>,
 }
 
 impl PendingRequests {
     /// Adds a request; the receiver yields its answer or its failure.
-    pub(super) fn enter(
-        &self,
-    ) -> Result<(u64, oneshot::Receiver<Result<Reply, RequestError>>), EntryRefused> {
+    pub(super) fn enter(&self) -> Result<(u64, oneshot::Receiver<RequestOutcome>), EntryRefused> {
         let mut inner = self.inner.lock();
         if inner.closed {
             return Err(EntryRefused::Closed);
@@ -55,7 +54,7 @@ impl PendingRequests {
 
     /// Ends a request. An unknown id belongs to a request whose deadline passed, or was made up by
     /// the peer: nobody waits for it.
-    pub(super) fn finish(&self, id: u64, result: Result<Reply, RequestError>) {
+    pub(super) fn finish(&self, id: u64, result: RequestOutcome) {
         let waiter = self.inner.lock().waiters.remove(&id);
         if let Some(waiter) = waiter {
             // The requester may have stopped waiting at this moment.
@@ -99,7 +98,7 @@ mod tests {
         let (first, mut first_answer) = pending.enter().unwrap();
         let (second, mut second_answer) = pending.enter().unwrap();
         assert_ne!(first, second);
-        let reply = Reply { head: Bytes::from_static(b"x"), body: Bytes::new() };
+        let reply = Reply { head: Bytes::from_static(b"x"), body: Bytes::new().into() };
         pending.finish(second, Ok(reply));
         assert!(first_answer.try_recv().is_err());
         assert_eq!(second_answer.try_recv().unwrap().unwrap().head, "x");

@@ -14,6 +14,7 @@ use crate::net::frame::{Frame, FrameDecoder, FrameKind};
 use crate::net::link::PeerLink;
 use crate::net::outbox::OutboxState;
 use crate::net::plane::Plane;
+use crate::net::reply_body::{BodyFeed, ReplyBody};
 use crate::net::{BulkStream, Inbound, Reply, RequestError, ServiceId};
 use crate::wire::MalformedMessage;
 
@@ -105,6 +106,7 @@ pub(super) async fn read(
         return Err(broken("it opened a second stream for a service"));
     }
     let mut decoder = FrameDecoder::new();
+    let mut feed: Option<BodyFeed> = None;
     let mut pieces: [Bytes; PIECES] = Default::default();
     loop {
         let count = match stream.read_chunks(&mut pieces).await {
@@ -116,9 +118,13 @@ pub(super) async fn read(
         for piece in &mut pieces[..count] {
             let mut piece = std::mem::take(piece);
             link.metrics.bytes_received.increment(piece.len() as u64);
-            while let Some(frame) = decoder.next(&mut piece)? {
+            loop {
+                if let (Some(feed), Some(follows)) = (&feed, decoder.piece(&mut piece)) {
+                    feed.add(follows);
+                }
+                let Some(frame) = decoder.next(&mut piece)? else { break };
                 link.metrics.frames_received.increment(1);
-                deliver(link, service, inbound, frame)?;
+                feed = deliver(link, service, inbound, frame)?;
             }
         }
         // A peer that sends without pause must not occupy a thread.
@@ -126,31 +132,35 @@ pub(super) async fn read(
     }
 }
 
+/// Returns where the bytes go that follow the frame.
 fn deliver(
     link: &Arc<PeerLink>,
     service: ServiceId,
     inbound: &Arc<dyn Inbound>,
     frame: Frame<'_>,
-) -> Result<(), MalformedMessage> {
-    let Frame { kind, id, head, body } = frame;
+) -> Result<Option<BodyFeed>, MalformedMessage> {
+    let Frame { kind, id, head, body, follows } = frame;
+    let pending = &link.lane(service).pending;
+    let head_alone = || Bytes::copy_from_slice(head);
     match kind {
-        FrameKind::Message => inbound.message(link.peer, head, body),
-        FrameKind::Request => match link.replier(service, id) {
-            Some(reply) => inbound.request(link.peer, head, body, reply),
-            None => Ok(()),
-        },
-        FrameKind::Reply => {
-            let reply = Reply { head: Bytes::copy_from_slice(head), body };
-            link.lane(service).pending.finish(id, Ok(reply));
-            Ok(())
+        FrameKind::Message => inbound.message(link.peer, head, body)?,
+        FrameKind::Request => {
+            if let Some(reply) = link.replier(service, id) {
+                inbound.request(link.peer, head, body, reply)?;
+            }
         }
+        FrameKind::Reply if follows > 0 => {
+            let (body, feed) = ReplyBody::arriving(follows);
+            pending.finish(id, Ok(Reply { head: head_alone(), body }));
+            return Ok(Some(feed));
+        }
+        FrameKind::Reply => pending.finish(id, Ok(Reply { head: head_alone(), body: body.into() })),
         FrameKind::Failure => {
             let why = crate::net::error::printable(head);
-            let error = RequestError::Bad(link.peer.node, why);
-            link.lane(service).pending.finish(id, Err(error));
-            Ok(())
+            pending.finish(id, Err(RequestError::Bad(link.peer.node, why)));
         }
     }
+    Ok(None)
 }
 
 pub(super) async fn read_datagrams(

@@ -1,6 +1,7 @@
 //! The client of the global tier: finds the owner of a key, repeats requests without an answer, and
 //! numbers writes so that a repeated one is done once.
 
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -12,11 +13,12 @@ use super::global::{Destination, GlobalTier, StateError};
 use super::write_ids::{WriteNumber, WriteNumbers};
 use crate::consensus::Consensus;
 use crate::id::NodeId;
-use crate::net::{Net, ServiceId};
+use crate::net::{Net, ReplyBody, ServiceId};
 use crate::wire;
-use crate::wire::shards::ShardId;
+use crate::wire::shards::{ShardId, StateKey};
 use crate::wire::state::{
-    NodeAnswer, NodeQuestion, OpRefusal, OwnerAnswer, OwnerRequest, ValueOp, WriteOp, WriteOutcome,
+    NodeAnswer, NodeQuestion, OpRefusal, OwnerAnswer, OwnerRequest, PullOp, ValueOp, ValueVersion,
+    WriteOp, WriteOutcome,
 };
 
 /// Pause before an operation is tried again, unless the table of shards changes earlier.
@@ -37,7 +39,7 @@ pub struct StateClient {
 
 /// The result of one attempt.
 enum WriteAttempt {
-    Done(OwnerAnswer, Bytes),
+    Done(OwnerAnswer, ReplyBody),
     /// It was not done, for this reason.
     Again(String),
     /// An owner was asked, and may have done it or may still do it.
@@ -59,6 +61,23 @@ impl StateClient {
         op: ValueOp,
         body: Bytes,
     ) -> Result<(OwnerAnswer, Bytes), StateError> {
+        loop {
+            let (answer, bytes) = self.ask_for_head(to, &op, &body).await?;
+            let until = to.deadline.min(Instant::now() + ONE_TRY);
+            // Only reads are answered with bytes, and may be repeated.
+            if let Ok(Some(bytes)) = timeout_at(until.into(), bytes.whole()).await {
+                return Ok((answer, bytes));
+            }
+        }
+    }
+
+    /// The same until an answer begins.
+    async fn ask_for_head(
+        &self,
+        to: &Destination,
+        op: &ValueOp,
+        body: &Bytes,
+    ) -> Result<(OwnerAnswer, ReplyBody), StateError> {
         let (mut why, mut unsure) = (String::from("no owner was found"), false);
         loop {
             let now = Instant::now();
@@ -116,7 +135,7 @@ impl StateClient {
         let over = matches!(&ask.op, ValueOp::Write { id, .. } if session != Some(id.session));
         let (answer, bytes) = if table.owner == self.me {
             match timeout_at(until.into(), self.owners.ask(ask, body, until)).await {
-                Ok(answered) => answered,
+                Ok((answer, bytes)) => (answer, bytes.into()),
                 Err(_) => {
                     return WriteAttempt::Unsure(format!("{shard}, owned by this node, is busy"));
                 }
@@ -143,9 +162,9 @@ impl StateClient {
         ask: OwnerRequest,
         body: Bytes,
         until: Instant,
-    ) -> Result<(OwnerAnswer, Bytes), String> {
+    ) -> Result<(OwnerAnswer, ReplyBody), String> {
         let request = NodeQuestion::Ask(ask);
-        let reply = self.net.request(owner, ServiceId::State, &request, body, until).await;
+        let reply = self.net.request_head(owner, ServiceId::State, &request, body, until).await;
         let reply = reply.map_err(|error| error.to_string())?;
         match wire::decode("answer of an owner", &reply.head) {
             Ok(NodeAnswer::Answer(answer)) => Ok((answer, reply.body)),
@@ -193,6 +212,27 @@ impl GlobalTier for StateClient {
         op: ValueOp,
     ) -> BoxFuture<'_, Result<(OwnerAnswer, Bytes), StateError>> {
         Box::pin(async move { self.ask(&to, op, Bytes::new()).await })
+    }
+
+    fn pull(
+        &self,
+        to: Destination,
+        op: PullOp,
+    ) -> BoxFuture<'_, Result<(OwnerAnswer, ReplyBody), StateError>> {
+        Box::pin(async move { self.ask_for_head(&to, &ValueOp::Pull(op), &Bytes::new()).await })
+    }
+
+    fn stored_version(&self, key: &StateKey) -> Option<(ValueVersion, u64)> {
+        self.owners.store()?.stored_version(key)
+    }
+
+    fn read_stored(
+        &self,
+        of: (&StateKey, ValueVersion),
+        chunks: Range<u64>,
+        into: &mut [u8],
+    ) -> Option<Vec<u128>> {
+        self.owners.store()?.read_stored(of, chunks, into)
     }
 
     fn write(

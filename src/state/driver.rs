@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -115,6 +115,8 @@ pub struct DriverShared {
     failure: OnceLock<String>,
     /// What the next driver must know after a panic.
     pub(super) reigns: PastReigns,
+    /// That of the driver, while it runs.
+    store: Mutex<Weak<ShardStore>>,
 }
 
 impl DriverShared {
@@ -123,7 +125,15 @@ impl DriverShared {
         let serving = (0..SHARDS).map(|_| AtomicU64::new(0)).collect();
         let (waiting, stopped) = (AtomicUsize::new(0), AtomicBool::new(false));
         let (failure, reigns) = (OnceLock::new(), PastReigns::default());
-        Arc::new(Self { inbox, waiting, serving, stopped, failure, reigns })
+        Arc::new(Self {
+            inbox,
+            waiting,
+            serving,
+            stopped,
+            failure,
+            reigns,
+            store: Mutex::default(),
+        })
     }
 
     /// Puts an input; returns it when too much waits.
@@ -183,6 +193,7 @@ impl DriverShared {
     /// This node serves no shard for now.
     pub fn serve_none(&self) {
         self.serving.iter().for_each(|epoch| epoch.store(0, Ordering::Release));
+        *self.store.lock() = Weak::new();
     }
 
     /// The refusal for operations that were not taken.
@@ -239,6 +250,11 @@ impl OwnedShards {
         let (reply, answer) = oneshot::channel();
         self.shared.put(ShardInput::List(list, reply)).ok()?;
         answer.await.ok()
+    }
+
+    /// This node's copies, also of shards that others own, for one read.
+    pub fn store(&self) -> Option<Arc<ShardStore>> {
+        self.shared.store.lock().upgrade()
     }
 
     /// In how many shards this node serves.
@@ -350,6 +366,7 @@ impl ShardDriver {
 
     /// Runs until it is told to stop.
     pub fn run(mut self) {
+        *self.shared.store.lock() = Arc::downgrade(&self.store);
         let mut tick = Instant::now() + TICK;
         let mut more = false;
         while !self.shared.stopped() {

@@ -2,6 +2,7 @@
 //! global locks. Tests of the local tier use an implementation in memory.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,9 +11,12 @@ use futures_util::future::BoxFuture;
 
 use crate::errno::Errno;
 use crate::id::CallId;
+use crate::net::ReplyBody;
 use crate::wire::locks::{LockMode, LockProof};
 use crate::wire::shards::StateKey;
-use crate::wire::state::{OpRefusal, OwnerAnswer, ValueOp, WriteOp, WriteOutcome};
+use crate::wire::state::{
+    OpRefusal, OwnerAnswer, PullOp, ValueOp, ValueVersion, WriteOp, WriteOutcome,
+};
 
 /// Of which value, for whom, and until when.
 #[derive(Debug, Clone)]
@@ -86,6 +90,32 @@ pub trait GlobalTier: Send + Sync + 'static {
         to: Destination,
         op: ValueOp,
     ) -> BoxFuture<'_, Result<(OwnerAnswer, Bytes), StateError>>;
+
+    /// A pull. It may return when the answer begins, whose bytes may still be lost.
+    fn pull(
+        &self,
+        to: Destination,
+        op: PullOp,
+    ) -> BoxFuture<'_, Result<(OwnerAnswer, ReplyBody), StateError>> {
+        let read = self.read(to, ValueOp::Pull(op));
+        Box::pin(async { read.await.map(|(answer, bytes)| (answer, bytes.into())) })
+    }
+
+    /// The version and length of a value in this node's copy of its shard, if it has one. Never waits.
+    fn stored_version(&self, _key: &StateKey) -> Option<(ValueVersion, u64)> {
+        None
+    }
+
+    /// Reads whole chunks of that version, and returns their hashes; `None` if it is not there any
+    /// more. Blocks.
+    fn read_stored(
+        &self,
+        _of: (&StateKey, ValueVersion),
+        _chunks: Range<u64>,
+        _into: &mut [u8],
+    ) -> Option<Vec<u128>> {
+        None
+    }
 
     /// A write, with the bytes of its extents. The implementation numbers it and returns the
     /// number, which names what was staged. [`WriteOp::Stage`] with `push` 0 begins a push: it is

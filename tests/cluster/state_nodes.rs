@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use faasm::api::values::{ShardView, ShardsView};
+
 use crate::common::processes::{PATIENCE, Processes, wait_for};
 
 const MIB: usize = 1 << 20;
@@ -62,6 +64,45 @@ fn a_range_of_a_large_value_brings_its_chunks_and_no_more() {
         assert_eq!(said, format!("range {sum} error 0"));
         assert_eq!(pulled() - before, (chunks * 4_096) as f64, "n{node}: {len} bytes at {off}");
     }
+}
+
+#[test]
+fn a_first_pull_crosses_the_network_only_to_a_node_without_a_copy_of_the_shard() {
+    let size = 4 * MIB;
+    let cluster = Processes::up(4);
+    cluster.must_upload(1, "ledger", "");
+    wait_for("all shards are where they belong", PATIENCE, || {
+        let all: ShardsView = cluster.ask(1, "GET /v1/shards", b"").json();
+        let is_settled = |shard: &ShardView| {
+            shard.in_sync.len() == 3 && shard.targets.iter().all(|it| shard.in_sync.contains(it))
+        };
+        let has_copy =
+            |node: &str| all.shards.iter().any(|it| it.in_sync.iter().any(|it| it == node));
+        (all.shards.iter().all(is_settled) && ["n1", "n2", "n3", "n4"].map(has_copy) == [true; 4])
+            .then_some(())
+    });
+    let sum: usize = (0..size / 4_096).map(|chunk| chunk as u8 as usize | 1).sum();
+    // A copy that is busy or behind at that moment leaves a pull to the owner, so there are several values.
+    let mut crossed = (0..3).map(|value| {
+        let key = format!("large{value}");
+        put(&cluster, &key, size);
+        std::thread::sleep(Duration::from_millis(500));
+        let before = sent(&cluster);
+        for node in 1..=4 {
+            let query = format!("node={node}&arg=map&arg={key}&arg=0");
+            assert_eq!(
+                cluster.invoke(node, "ledger", &query, b"").text(),
+                format!("map {sum} error 0")
+            );
+        }
+        (sent(&cluster) - before) as usize / size
+    });
+    assert!(crossed.any(|times| times == 1), "no value crossed the network just once");
+}
+
+/// Bytes of messages that the four nodes have sent each other.
+fn sent(cluster: &Processes) -> f64 {
+    (1..=4).filter_map(|node| cluster.metric(node, "faasm_net_bytes_sent_total", "")).sum()
 }
 
 #[test]

@@ -96,6 +96,28 @@ async fn requests_find_their_answers_whatever_the_order_of_those() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn long_answers_are_read_in_portions_or_whole_and_one_that_is_not_read_holds_up_none() {
+    let (one, mut two) = TestAuthority::new().pair().await;
+    let long = |number: usize| Bytes::from_iter((0..MAX_BODY).map(|at| (at / 251 + number) as u8));
+    let answers = async {
+        for number in 0..3 {
+            two.next_request().await.2.send(&note(0), long(number));
+        }
+    };
+    let asks = async {
+        let asked = note(0);
+        let begin = || one.net.request_head(TWO, ServiceId::State, &asked, Bytes::new(), soon());
+        let (_unread, mut read) = (begin().await.unwrap(), begin().await.unwrap().body);
+        for portion in long(1).chunks(100_000) {
+            assert!(read.take(portion.len()).await.unwrap() == portion);
+        }
+        let whole = one.net.request(TWO, ServiceId::State, &asked, Bytes::new(), soon()).await;
+        assert!(whole.unwrap().body == long(2));
+    };
+    tokio::time::timeout(PATIENCE, async { tokio::join!(answers, asks) }).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_request_without_an_answer_ends_with_the_reason() {
     let (one, mut two) = TestAuthority::new().pair().await;
     let ask = |deadline| {

@@ -22,7 +22,7 @@ pub struct LocalTierMetrics {
 impl LocalTierMetrics {
     /// Describes and makes them.
     pub fn register() -> Self {
-        describe_counter!(PULLED, "Bytes of values fetched from their owners to this node");
+        describe_counter!(PULLED, "Bytes of values fetched into the local copies of this node");
         describe_counter!(PUSHED, "Bytes of values sent from this node to their owners");
         describe_gauge!(RESIDENT, "Bytes of memory that copies of values take on this node");
         describe_gauge!(COPIES, "Copies of values on this node");

@@ -15,6 +15,7 @@ mod chunks;
 mod copy;
 mod locks;
 pub mod metrics;
+mod nearby;
 mod notes;
 mod open;
 mod pull;

@@ -1,5 +1,6 @@
 //! The copy that a call uses: the one that is here, or a new one.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -8,15 +9,17 @@ use super::call_resources::CallHoldings;
 use super::chunks::LocalChunks;
 use super::copy::LocalCopy;
 use super::pull::{self, OverwriteRule, PullRequest};
-use super::scan;
 use super::table::CopySlot;
+use super::{nearby, scan};
 use crate::errno::Errno;
 use crate::instance::values::{LockMode, MissingValue, ValuePart};
+use crate::net::ReplyBody;
 use crate::state::global::Destination;
 use crate::wire::state::{CHUNK, MAX_PIECE, MAX_VALUE, PulledBytes, ValueVersion, WriteOp};
 
 /// Largest value: a function has no more addresses.
 const MOST: u64 = 1 << 32;
+const PIECE: u64 = MAX_PIECE as u64;
 
 impl CallHoldings {
     /// The copy of a value, made if there is none here.
@@ -90,50 +93,81 @@ impl CallHoldings {
         missing: MissingValue,
         hint: Option<ValuePart>,
     ) -> Result<Arc<LocalCopy>, Errno> {
-        let shared = &self.shared;
-        let found = match hint {
-            Some(part) => {
-                let end = part.off.saturating_add(part.len.min(MAX_PIECE as u64));
-                let begun = pull::begin(shared, to, part.off..end).await;
-                begun.map(|(pulled, body)| (pulled.version, pulled.len, Some((pulled, body))))
-            }
-            None => pull::stat(shared, to).await.map(|stat| (stat.version, stat.len, None)),
-        };
-        match found {
-            Ok((version, len, bytes)) => {
-                let copy = self.make(slot, LocalChunks::absent(version, len)).await?;
-                if let Some((pulled, body)) = bytes {
-                    let done = pulled.done;
-                    shared.charge(&copy, part_of(&pulled)).await?;
-                    let over = OverwriteRule { absent: true, keep: false };
-                    let first = pull::apply(shared, &copy, pulled, body, over);
-                    // Fetches the rest as of the same version, unless the value is too large for a
-                    // function to map.
-                    let wanted =
-                        hint.map_or(0..0, |part| part.off..part.off.saturating_add(part.len));
-                    let range = wanted.start..wanted.end.min(len);
-                    if done >= range.end || range.end - range.start >= MOST {
-                        return first.await.map(|()| copy);
-                    }
-                    shared.charge(&copy, range.clone()).await?;
-                    let left = done.next_multiple_of(CHUNK)..range.end;
-                    let (rest, first) =
-                        tokio::join!(pull::rest(shared, &copy, to, left, (version, len)), first);
-                    first?;
-                    match rest {
-                        // The owner does not keep that version any more.
-                        Err(Errno::Again) => {
-                            let wish =
-                                PullRequest { range, absent: true, changed: true, keep: false };
-                            pull::pull(shared, &copy, to.clone(), wish).await?;
-                        }
-                        rest => rest?,
-                    }
+        let found = match hint.map(|part| part.off..part.off.saturating_add(part.len)) {
+            Some(wanted) => match self.read_nearby(to, slot, wanted.clone()).await? {
+                Some(copy) => return Ok(copy),
+                None => {
+                    let first = wanted.start..wanted.end.min(wanted.start.saturating_add(PIECE));
+                    let begun = pull::begin(&self.shared, to, first).await;
+                    begun.map(|(pulled, body)| {
+                        (pulled.version, pulled.len, Some((wanted, pulled, body)))
+                    })
                 }
-                Ok(copy)
+            },
+            None => pull::stat(&self.shared, to).await.map(|stat| (stat.version, stat.len, None)),
+        };
+        let (version, len, begun) = match found {
+            Err(Errno::NoEnt) => return self.begin(to, slot, missing).await,
+            found => found?,
+        };
+        let copy = self.make(slot, LocalChunks::absent(version, len)).await?;
+        if let Some((wanted, pulled, body)) = begun {
+            self.finish_pull(to, &copy, wanted, (pulled, body)).await?;
+        }
+        Ok(copy)
+    }
+
+    /// A new copy with these bytes from this node's disk, if it has them and that is worth it.
+    async fn read_nearby(
+        &self,
+        to: &Destination,
+        slot: &CopySlot,
+        wanted: Range<u64>,
+    ) -> Result<Option<Arc<LocalCopy>>, Errno> {
+        let Some((version, len)) = self.shared.global.stored_version(&to.key) else {
+            return Ok(None);
+        };
+        let here = wanted.start..wanted.end.min(len);
+        if !(nearby::WORTH_READING..MOST).contains(&here.end.saturating_sub(here.start)) {
+            return Ok(None);
+        }
+        // Without room for this one there may be room for the owner's.
+        let Ok(copy) = self.make(slot, LocalChunks::absent(version, len)).await else {
+            return Ok(None);
+        };
+        let is_filled = self.shared.charge(&copy, here).await.is_ok()
+            && nearby::fill(&self.shared, &copy, to, (wanted, version)).await?;
+        Ok(is_filled.then_some(copy))
+    }
+
+    /// Writes the first answer into a new copy, and fetches the rest as of the same version, unless
+    /// the value is too large for a function to map.
+    async fn finish_pull(
+        &self,
+        to: &Destination,
+        copy: &Arc<LocalCopy>,
+        wanted: Range<u64>,
+        (pulled, body): (PulledBytes, ReplyBody),
+    ) -> Result<(), Errno> {
+        let (shared, at) = (&self.shared, (pulled.version, pulled.len));
+        shared.charge(copy, part_of(&pulled)).await?;
+        let mut range = wanted.start..wanted.end.min(pulled.len);
+        let mut left = 0..0;
+        if pulled.done < range.end && range.end - range.start < MOST {
+            shared.charge(copy, range.clone()).await?;
+            left = pulled.done.next_multiple_of(CHUNK)..range.end;
+        } else {
+            range = part_of(&pulled);
+        }
+        let first = pull::apply(copy, pulled, body, OverwriteRule { absent: true, keep: false });
+        let (rest, first) = tokio::join!(pull::rest(shared, copy, to, left, at), first);
+        match first.and(rest) {
+            // An answer broke off, or the owner does not keep that version any more.
+            Err(Errno::Again) => {
+                let wish = PullRequest { range, absent: true, changed: true, keep: false };
+                pull::pull(shared, copy, to.clone(), wish).await
             }
-            Err(Errno::NoEnt) => self.begin(to, slot, missing).await,
-            Err(error) => Err(error),
+            fetched => fetched,
         }
     }
 
@@ -196,7 +230,7 @@ impl CallHoldings {
     }
 }
 
-fn part_of(pulled: &PulledBytes) -> std::ops::Range<u64> {
+fn part_of(pulled: &PulledBytes) -> Range<u64> {
     let start = pulled.extents.first().map_or(0, |extent| extent.off);
     let end = pulled.extents.last().and_then(|extent| extent.end()).unwrap_or(start);
     start..end

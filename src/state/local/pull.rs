@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
@@ -12,6 +13,8 @@ use super::copy::LocalCopy;
 use super::notes::ChangeNotes;
 use super::scan::dirty;
 use crate::errno::Errno;
+use crate::instance::yield_now;
+use crate::net::ReplyBody;
 use crate::ranges::ByteRanges;
 use crate::state::global::Destination;
 use crate::wire::state::{
@@ -22,10 +25,14 @@ use crate::wire::state::{
 const STEP: usize = CHUNK as usize;
 /// Most requests under way at once.
 const IN_FLIGHT: usize = 4;
+/// Bytes of an answer that are hashed and written at once, while they are in the core's cache.
+const PORTION: u64 = 128 << 10;
+/// Longest wait for them. Then the owner is asked again.
+const STALL: Duration = Duration::from_secs(5);
 /// Most runs of chunks of different ages in one request. More are requested as one run of the
 /// oldest age, which may fetch chunks that did not change or are not here.
 const MAX_RUNS: usize = 16;
-/// How often a pull begins again because its version was too old at its end.
+/// How often a pull begins again because its version was too old at its end, or an answer broke off.
 const ATTEMPTS: u32 = 4;
 
 /// What to fetch.
@@ -125,7 +132,7 @@ async fn once(
             adopt(copy, version, len, wish)?;
             charge(shared, copy, &wish.range, wish.absent).await?;
             first.range.start = pulled.done.max(first.range.start);
-            apply(shared, copy, pulled, body, wish.over()).await?;
+            apply(copy, pulled, body, wish.over()).await?;
             left.push(first);
             (version, len)
         }
@@ -182,14 +189,15 @@ async fn join(
         return Ok(());
     }
     let segment = PullSegment { range: range.clone(), since: None, also: Vec::new() };
-    let (pulled, body) = ask(shared, to, &segment, Some(version)).await?;
+    let (pulled, mut body) = ask(shared, to, &segment, Some(version)).await?;
     let goes = wish.range.start < range.end && wish.range.end > range.start;
     let mut bytes = vec![0; usize::try_from(range.end - range.start).unwrap_or_default()];
     copy.read(range.start, &mut bytes)?;
     if goes || copy.chunks().hash(range.start / CHUNK) == chunk_hash(&bytes) {
         let over = OverwriteRule { absent: true, ..wish.over() };
-        return apply(shared, copy, pulled, body, over).await;
+        return apply(copy, pulled, body, over).await;
     }
+    let body = take(&mut body, pulled.extents.first().map_or(0, |only| only.len)).await?;
     copy.write(end, body.get(bytes.len()..).unwrap_or_default())
 }
 
@@ -208,7 +216,7 @@ async fn fetch(
             return Err(Errno::Io);
         }
         segment.range.start = pulled.done;
-        apply(shared, copy, pulled, body, over).await?;
+        apply(copy, pulled, body, over).await?;
     }
     Ok(())
 }
@@ -227,7 +235,7 @@ pub async fn begin(
     shared: &Arc<LocalTierShared>,
     to: &Destination,
     range: Range<u64>,
-) -> Result<(PulledBytes, Bytes), Errno> {
+) -> Result<(PulledBytes, ReplyBody), Errno> {
     ask(shared, to, &PullSegment { range, since: None, also: Vec::new() }, None).await
 }
 
@@ -259,25 +267,25 @@ async fn ask(
     to: &Destination,
     segment: &PullSegment,
     at: Option<ValueVersion>,
-) -> Result<(PulledBytes, Bytes), Errno> {
+) -> Result<(PulledBytes, ReplyBody), Errno> {
     let Range { start, end } = segment.range;
     let also = segment.also.iter().filter(|(first, count)| (first + count) * CHUNK > start);
-    let op = ValueOp::Pull(PullOp {
+    let op = PullOp {
         range: ByteExtent { off: start, len: end.saturating_sub(start) },
         since: segment.since,
         also: also.copied().collect(),
         at,
-    });
-    match shared.global.read(to.clone(), op).await {
+    };
+    match shared.global.pull(to.clone(), op).await {
         Ok((OwnerAnswer::Pulled(pulled), body)) => {
             let bytes = pulled.extents.iter().try_fold(0u64, |sum, extent| {
                 extent.end()?;
                 sum.checked_add(extent.len)
             });
-            if bytes != Some(body.len() as u64) {
+            if bytes != Some(body.left() as u64) {
                 return Err(Errno::Io);
             }
-            shared.meters.pulled(body.len());
+            shared.meters.pulled(body.left());
             Ok((pulled, body))
         }
         Ok(_) => Err(Errno::Io),
@@ -323,45 +331,59 @@ async fn charge(
     }
 }
 
-/// Writes an answer of the owner.
+/// Writes an answer of the owner while it arrives. `FAASM_EAGAIN` if it breaks off.
 pub async fn apply(
-    shared: &Arc<LocalTierShared>,
-    copy: &Arc<LocalCopy>,
+    copy: &LocalCopy,
     pulled: PulledBytes,
-    body: Bytes,
+    mut body: ReplyBody,
     over: OverwriteRule,
 ) -> Result<(), Errno> {
-    let copy = copy.clone();
-    let len = body.len() as u64;
-    let write = move || {
-        let mut rest = body.as_ref();
-        for extent in &pulled.extents {
-            let len = usize::try_from(extent.len).unwrap_or(usize::MAX);
-            let Some((bytes, behind)) = rest.split_at_checked(len) else { return Err(Errno::Io) };
-            rest = behind;
-            if !extent.off.is_multiple_of(CHUNK) || extent.off + extent.len > pulled.len {
-                return Err(Errno::Io);
-            }
-            // The value may be longer than it is here.
-            let room = usize::try_from(copy.len().saturating_sub(extent.off)).unwrap_or(usize::MAX);
-            let bytes = bytes.get(..room).unwrap_or(bytes);
-            if bytes.is_empty() {
-                continue;
-            }
-            let range = extent.off..extent.off + bytes.len() as u64;
-            if over.absent || copy.chunks().has(range) {
-                put(&copy, (extent.off, bytes), pulled.version.seq, over.keep)?;
-                continue;
-            }
-            for (off, bytes) in (extent.off..).step_by(STEP).zip(bytes.chunks(STEP)) {
-                if copy.chunks().has(off..off + 1) {
-                    put(&copy, (off, bytes), pulled.version.seq, over.keep)?;
-                }
-            }
+    let mut since_turn = 0;
+    for extent in &pulled.extents {
+        let end = extent.off + extent.len;
+        if !extent.off.is_multiple_of(CHUNK) || end > pulled.len {
+            return Err(Errno::Io);
         }
-        Ok(())
-    };
-    shared.crew.work(len, write).await?
+        for off in (extent.off..end).step_by(PORTION as usize) {
+            if since_turn >= PORTION {
+                since_turn = 0;
+                yield_now().await;
+            }
+            let len = PORTION.min(end - off);
+            write(copy, (off, &take(&mut body, len).await?), pulled.version.seq, over)?;
+            since_turn += len;
+        }
+    }
+    Ok(())
+}
+
+async fn take(body: &mut ReplyBody, len: u64) -> Result<Bytes, Errno> {
+    let taken = tokio::time::timeout(STALL, body.take(len as usize)).await;
+    taken.ok().flatten().ok_or(Errno::Again)
+}
+
+/// Writes the chunks that the rule allows.
+fn write(
+    copy: &LocalCopy,
+    (off, bytes): (u64, &[u8]),
+    seq: u64,
+    over: OverwriteRule,
+) -> Result<(), Errno> {
+    // The value may be longer than it is here.
+    let room = usize::try_from(copy.len().saturating_sub(off)).unwrap_or(usize::MAX);
+    let bytes = bytes.get(..room).unwrap_or(bytes);
+    if bytes.is_empty() {
+        return Ok(());
+    }
+    if over.absent || copy.chunks().has(off..off + bytes.len() as u64) {
+        return put(copy, (off, bytes), seq, over.keep);
+    }
+    for (off, bytes) in (off..).step_by(STEP).zip(bytes.chunks(STEP)) {
+        if copy.chunks().has(off..off + 1) {
+            put(copy, (off, bytes), seq, over.keep)?;
+        }
+    }
+    Ok(())
 }
 
 /// Writes whole chunks of the owner, as of a sequence number.

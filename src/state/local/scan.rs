@@ -39,6 +39,14 @@ impl HashPool {
         if bytes <= INLINE {
             return Ok(work());
         }
+        self.apart(work).await
+    }
+
+    /// Runs work on another thread.
+    pub async fn apart<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Errno> {
         let permit = self.permits.clone().acquire_owned().await.map_err(|_| Errno::Unavailable)?;
         let done = tokio::task::spawn_blocking(move || {
             let _permit = permit;

@@ -31,6 +31,7 @@ mod files;
 mod import;
 mod log;
 mod meta;
+mod nearby;
 mod open;
 mod read;
 mod shard;

@@ -1,5 +1,6 @@
 //! Tests of the local tier over a global one in memory.
 
+mod first_pulls;
 mod limits;
 mod locks;
 #[path = "../../../../tests/common/global.rs"]
@@ -20,6 +21,7 @@ use crate::id::{CallId, Name};
 use crate::instance::StateSpace;
 use crate::instance::memory::memfd::PAGE;
 use crate::instance::values::{MissingValue, StateHost, UpcomingWrite, ValueCopy, ValuePart};
+use crate::state::global::GlobalTier;
 use crate::wire::shards::StateKey;
 
 /// Nodes over one global tier.
@@ -42,8 +44,17 @@ impl TierFixture {
     }
 
     fn small_node(&self, memory: u64, user_memory: u64, copies: usize) -> LocalTier {
+        self.node_over(self.memory.clone(), (memory, user_memory), copies)
+    }
+
+    fn node_over(
+        &self,
+        global: Arc<dyn GlobalTier>,
+        (memory, user_memory): (u64, u64),
+        copies: usize,
+    ) -> LocalTier {
         LocalTier::new(LocalTierSetup {
-            global: self.memory.clone(),
+            global,
             locks: self.locks.clone(),
             memory,
             user_memory,

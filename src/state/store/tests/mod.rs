@@ -4,6 +4,7 @@ mod copies;
 mod faults;
 mod meaning;
 mod model;
+mod nearby;
 mod rows;
 mod support;
 mod turns;

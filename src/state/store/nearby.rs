@@ -1,0 +1,55 @@
+//! Reads for the local tier of this node, whether it owns the shard or not. What is applied here is committed, but
+//! may be old: only the owner knows.
+
+use std::ops::Range;
+
+use super::ShardStore;
+use super::files::read_at;
+use super::shard::StoredShard;
+use crate::state::values::{FileId, StoredValue};
+use crate::wire::shards::StateKey;
+use crate::wire::state::{CHUNK, ValueVersion, chunk_hash};
+
+impl ShardStore {
+    /// The version and length of a value here. Never waits: `None` also while the shard is busy.
+    pub fn stored_version(&self, key: &StateKey) -> Option<(ValueVersion, u64)> {
+        if self.outline(key.shard()).ok()?.try_lock()?.note.blank {
+            return None;
+        }
+        let copy = self.shard(key.shard()).ok()?.try_lock()?;
+        settled(&copy, key).map(|value| (value.version, value.len))
+    }
+
+    /// Reads whole chunks of that version, and returns their hashes. `None` if they have changed, or are damaged:
+    /// nothing is kept for this reader, who asks the owner then.
+    pub fn read_stored(
+        &self,
+        (key, version): (&StateKey, ValueVersion),
+        chunks: Range<u64>,
+        into: &mut [u8],
+    ) -> Option<Vec<u128>> {
+        let (file, known) = {
+            let copy = self.usable(key.shard()).ok()?;
+            let value = settled(&copy, key).filter(|value| value.version == version)?;
+            let known: Vec<_> = chunks.clone().map(|chunk| value.chunks.get(chunk)).collect();
+            (copy.files.reader(FileId::Value(value.file)).ok()?, known)
+        };
+        read_at(file.as_deref(), chunks.start * CHUNK, into).ok()?;
+        let pages = into.chunks_exact_mut(CHUNK as usize).zip(known);
+        let checked = pages.map(|(page, known)| {
+            if known.is_none() {
+                page.fill(0);
+            }
+            Some(chunk_hash(page)).filter(|hash| known.is_none_or(|known| known.hash == *hash))
+        });
+        checked.collect()
+    }
+}
+
+/// A value whose chunks are all of its version.
+fn settled<'a>(copy: &'a StoredShard, key: &StateKey) -> Option<&'a StoredValue> {
+    let values = &copy.values;
+    let is_whole =
+        copy.damage.is_none() && copy.import.is_none() && values.applied >= values.lenient;
+    values.keys.get(key)?.value.as_ref().filter(|_| is_whole && values.partial().is_none())
+}
