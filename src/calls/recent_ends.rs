@@ -1,6 +1,6 @@
 //! How chained calls ended, for people who ask by an id. Bounded. Pure; time is passed in.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -31,11 +31,13 @@ pub struct ChainedEnd {
     at: Instant,
 }
 
-/// The ends of chained calls, the newest [`RECENT`].
+/// The ends of chained calls, the newest [`RECENT`]. Each call adds one and few are asked for, so
+/// they are searched: a map would miss the cache twice a call.
 #[derive(Debug, Default)]
 pub struct RecentEnds {
-    by_call: HashMap<CallId, ChainedEnd>,
-    order: VecDeque<CallId>,
+    ends: VecDeque<ChainedEnd>,
+    /// Their ids, close together.
+    calls: VecDeque<CallId>,
     logs: usize,
 }
 
@@ -67,30 +69,25 @@ impl RecentEnds {
             trace: spec.tree.trace,
             at: now,
         };
-        match self.by_call.insert(spec.call, end) {
-            Some(old) => self.logs -= old.ended.log.held(),
-            None => self.order.push_back(spec.call),
+        while self.ends.len() >= RECENT || self.logs > RECENT_LOGS {
+            let Some(old) = self.ends.pop_front() else { break };
+            self.calls.pop_front();
+            self.logs -= old.ended.log.held();
         }
-        while self.order.len() > RECENT || self.logs > RECENT_LOGS {
-            let Some(old) = self.order.pop_front() else { return };
-            if let Some(old) = self.by_call.remove(&old) {
-                self.logs -= old.ended.log.held();
-            }
-        }
+        self.calls.push_back(spec.call);
+        self.ends.push_back(end);
     }
 
     /// Forgets the calls of a user.
     pub fn forget_user(&mut self, user: &Name) {
-        let logs = &mut self.logs;
-        self.by_call.retain(|_, end| {
-            let stays = end.key.user != *user;
-            *logs -= if stays { 0 } else { end.ended.log.held() };
-            stays
-        });
+        self.ends.retain(|end| end.key.user != *user);
+        self.calls = self.ends.iter().map(|end| end.call).collect();
+        self.logs = self.ends.iter().map(|end| end.ended.log.held()).sum();
     }
 
-    /// How a call ended, if it is remembered and not older than `age`.
+    /// How a call ended last, if that is remembered and not older than `age`.
     pub fn get(&self, call: CallId, age: Duration, now: Instant) -> Option<&ChainedEnd> {
-        self.by_call.get(&call).filter(|end| now.saturating_duration_since(end.at) < age)
+        let end = self.ends.get(self.calls.iter().rposition(|known| *known == call)?)?;
+        (now.saturating_duration_since(end.at) < age).then_some(end)
     }
 }

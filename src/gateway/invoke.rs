@@ -1,5 +1,6 @@
 //! `POST /v1/functions/{user}/{name}/invoke`: the hot path. No JSON on the way of a success.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
@@ -17,6 +18,7 @@ use super::upload::check_pins;
 use super::{body, jobs};
 use crate::api::calls::{CALL_HEADER, NODE_HEADER, RESULT_HEADER, SubmittedView};
 use crate::errno::Errno;
+use crate::instance::run_short_call_here;
 use crate::records::FinishedCall;
 
 /// Runs a function: its output with its result in a header, or 202 with the call's id.
@@ -61,7 +63,8 @@ pub async fn invoke(
     }
     // Awaited here, not spawned: when the client leaves, this future is dropped and with it the
     // call.
-    let finished = gateway.handles.invoker.invoke(invoke).instrument(span).await?;
+    let invoked = pin!(gateway.handles.invoker.invoke(invoke).instrument(span));
+    let finished = run_short_call_here(invoked).await?;
     let is_bad = fail_status && finished.result != Ok(0);
     let mut response = finish(finished)?;
     if is_bad {

@@ -41,6 +41,7 @@ mod routes;
 mod schedules;
 pub mod server;
 mod state;
+mod threads;
 pub mod tls;
 pub mod upload;
 pub mod user_limits;

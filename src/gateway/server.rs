@@ -29,6 +29,7 @@ use super::io::WriteDeadline;
 use super::listening;
 use super::middleware::{AdmittedRoutes, MAX_HEAD};
 use super::rate::RefusalQueue;
+use super::threads::HttpThreads;
 use super::tls::{ClientStream, ClientTls, ConnectionStart};
 use super::user_limits::ConnectionUser;
 use crate::errno::Errno;
@@ -107,7 +108,8 @@ impl HttpServer {
         let lingering = Arc::new(Semaphore::new((bounds.all / LINGERING).max(1)));
         let shared = ServerShared { front, patience, lingering, phases };
         let (addresses, refusals) = Default::default();
-        let acceptor = ConnectionAcceptor { shared, bounds, tls, addresses, refusals };
+        let threads = HttpThreads::start()?;
+        let acceptor = ConnectionAcceptor { shared, bounds, tls, addresses, refusals, threads };
         let task = tokio::spawn(acceptor.run(listener));
         Ok(Self { local, phase, task })
     }
@@ -158,6 +160,7 @@ struct ConnectionAcceptor {
     tls: Option<ClientTls>,
     addresses: AddressCounts,
     refusals: RefusalQueue,
+    threads: HttpThreads,
 }
 
 /// The connections that are served, and those that are refused with a reason.
@@ -253,8 +256,11 @@ impl ConnectionAcceptor {
         };
         match self.place(peer.ip(), open.serving.len()) {
             Ok(from) => {
-                self.shared.front.metrics.connections.increment(1.0);
-                open.serving.spawn(self.connection(stream, from));
+                let serve = |stream| self.connection(stream, from);
+                match self.threads.serve(stream, &mut open.serving, serve) {
+                    Ok(()) => self.shared.front.metrics.connections.increment(1.0),
+                    Err(error) => tracing::warn!(%error, "an HTTP connection could not be served"),
+                }
             }
             Err(full) => {
                 self.shared.front.metrics.refused.increment(1);

@@ -135,7 +135,7 @@ fn config() -> Config {
 }
 
 /// How modules are changed before they are compiled. Raised with that, it keeps code of older nodes from being used.
-const CHANGES: u32 = 3;
+const CHANGES: u32 = 4;
 
 /// Names the code that this engine makes and takes: equal on nodes of the same build and CPU.
 pub fn fingerprint(engine: &Engine) -> u64 {

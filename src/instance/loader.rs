@@ -23,7 +23,7 @@ use super::metrics::FunctionMetrics;
 use super::module::{ReadyModule, WarmModule, shared_memory};
 use super::state::InstanceState;
 use super::threads::rewrite;
-use super::{ModuleError, ModuleSource, bridges, engine, warmth};
+use super::{ModuleError, ModuleSource, bridges, engine, pruning, warmth};
 use crate::id::BlobHash;
 use crate::wire::module::{MAX_MODULE, UnfitModule};
 
@@ -287,6 +287,8 @@ impl ModuleLoader {
         let is_library = LibraryNeeds::of(bytes).is_ok();
         let changed = if is_library { libraries::bound(bytes) } else { bridges::bridged(bytes) };
         let bytes = changed.as_deref().unwrap_or(bytes);
+        let pruned = if is_library { None } else { pruning::pruned(bytes) };
+        let bytes = pruned.as_deref().unwrap_or(bytes);
         let threaded = rewrite::for_threads(bytes).map_err(invalid)?;
         let bytes = threaded.as_deref().unwrap_or(bytes);
         let module = Module::from_binary(&self.engine, bytes).map_err(invalid)?;

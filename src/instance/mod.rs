@@ -4,16 +4,17 @@
 //! [`Functions::run`] hands a [`FunctionJob`] to an actor on the guest runtime. The actor loads the
 //! module (`loader`), makes an instance (`wasm_instance`), runs it on a fiber (`runner`) and
 //! delivers exactly one [`JobOutcome`] (`delivery`). Guests run at a lower priority, on threads
-//! without I/O or timers; the control runtime wakes their fibers.
+//! without I/O or timers; the control runtime wakes their fibers. A short call may run on the thread of its request instead.
 //!
 //! | file or folder | what it decides |
 //! |---|---|
 //! | `job`, `values`, `ranks` | what an instance may ask of calls, state and MPI, as traits: nothing here knows the cluster |
 //! | `engine`, `module`, `bridges`, `deserialize` | how modules are compiled, and which native code is trusted |
+//! | `pruning`, `exports`, `patch` | what of a program is not compiled at all |
 //! | `warmth` | which programs run in the warm pool, whose free slots keep pages |
 //! | `loader`, `cache`, `artifact` | where a compiled module comes from |
 //! | `turns`, `count` | when a guest that computes gives way to others |
-//! | `carrier`, `spin` | what a worker does next when its guest waits or ends |
+//! | `carrier`, `spin`, `brevity` | which thread runs a guest, and what a worker does next when its guest waits or ends |
 //! | `state`, `resources` | what the host knows of an instance, and what belongs to its call |
 //! | `threads` | how the threads of a call run and end |
 //! | `ending`, `left` | what the call's result is, and what it leaves |
@@ -26,6 +27,7 @@
 
 mod actor;
 mod artifact;
+mod brevity;
 mod bridges;
 mod cache;
 mod carrier;
@@ -34,6 +36,7 @@ mod delivery;
 mod deserialize;
 mod ending;
 mod engine;
+mod exports;
 pub mod files;
 pub mod guest_clock;
 pub mod host;
@@ -46,6 +49,8 @@ pub mod memory;
 pub mod metrics;
 mod module;
 pub mod network;
+mod patch;
+mod pruning;
 pub mod quota;
 pub mod ranks;
 mod resources;
@@ -66,7 +71,7 @@ use std::sync::Arc;
 
 use tracing::Instrument;
 
-pub use carrier::{ReceiveUntil, do_not_linger, offer_woken, others_wait};
+pub use carrier::{ReceiveUntil, do_not_linger, offer_woken, others_wait, run_short_call_here};
 pub use ending::GuestStop;
 pub use job::{
     CallControl, CallDescription, CallHost, ChainTarget, EndReason, FunctionJob, JobOutcome,
@@ -117,9 +122,13 @@ impl Functions {
             (job.done)(failure(CallError::new(Errno::Full, detail)));
             return;
         }
-        let span = job.span.clone();
+        let (span, wasm) = (job.span.clone(), job.call.entry.wasm);
         let task = Box::new(JobTask::new(job, runner.count.clone()));
-        runner.carriers.start(Box::pin(runner.clone().run(task).instrument(span)));
+        let guest = Box::pin(runner.clone().run(task).instrument(span));
+        let is_short = || runner.modules.ready(&wasm).is_some_and(|it| it.brevity.is_short());
+        if let Err(guest) = runner.carriers.keep_for_request(guest, is_short) {
+            runner.carriers.start(guest);
+        }
     }
 
     /// Says how a worker without work reads the network. The first way stays.

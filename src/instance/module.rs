@@ -6,10 +6,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use wasmtime::{ExternType, InstancePre, Linker, MemoryType, Module, ModuleExport};
 
-use super::ModuleError;
+use super::brevity::CallBrevity;
 use super::ending::unknown_import;
 use super::memory::cleaning::FirstPages;
 use super::state::InstanceState;
+use super::{ModuleError, exports};
 use crate::errno::CallError;
 
 /// The exports that the runtime uses, where the module has them.
@@ -68,6 +69,8 @@ pub struct ReadyModule {
     pub warm: Option<WarmModule>,
     /// Bytes of its code and data in memory.
     pub size: usize,
+    /// Whether its calls are short.
+    pub brevity: CallBrevity,
     used: AtomicU64,
 }
 
@@ -85,7 +88,8 @@ impl ReadyModule {
             })?,
         };
         let (first, warm, used) = (None, None, AtomicU64::new(0));
-        Ok(Self { imports, module: module.clone(), exports, first, warm, size, used })
+        let brevity = CallBrevity::default();
+        Ok(Self { imports, module: module.clone(), exports, first, warm, size, brevity, used })
     }
 
     /// The same for the warm pool, whose instances clean their memory.
@@ -160,17 +164,17 @@ impl ModuleExports {
             _ => None,
         };
         Self {
-            start: function("_start"),
-            initialize: function("_initialize"),
-            constructors: function("__wasm_call_ctors"),
-            zygote: function("_faasm_zygote")
-                .filter(|_| module.get_export("_faasm_runs_zygote").is_none()),
-            main: function("main").or_else(|| function("__main_void")),
+            start: function(exports::START),
+            initialize: function(exports::INITIALIZE),
+            constructors: function(exports::CONSTRUCTORS),
+            zygote: function(exports::ZYGOTE)
+                .filter(|_| module.get_export(exports::RUNS_ZYGOTE).is_none()),
+            main: function(exports::MAIN).or_else(|| function(exports::MAIN_VOID)),
             table,
             memory,
-            thread_start: function("wasi_thread_start"),
-            flush: function("fflush"),
-            names_whole_paths: module.get_export("_faasm_begins_in_pwd").is_some(),
+            thread_start: function(exports::THREAD_START),
+            flush: function(exports::FLUSH),
+            names_whole_paths: module.get_export(exports::BEGINS_IN_PWD).is_some(),
         }
     }
 }

@@ -57,19 +57,27 @@ pub struct InstanceRunner {
     pub network: Arc<NodeNetwork>,
 }
 
+/// What a call has got so far, which outlasts its future.
+#[derive(Default)]
+struct MadeForCall {
+    module: Option<Arc<ReadyModule>>,
+    instance: Option<WasmInstance>,
+    threads: Option<ThreadedInstance>,
+}
+
 impl InstanceRunner {
     /// Runs a task to its outcome. When the future is dropped, or panics, the outcome is
     /// `FAASM_EFAILED`.
     pub async fn run(self: Arc<Self>, mut task: Box<JobTask>) {
         let job = &mut task.job;
         let control = job.control.clone();
-        let (mut cell, mut threads) = (None, None);
+        let mut made = MadeForCall::default();
         // Boxed, since every future around it would have room for it, some twice; and a waiting
         // call should be small.
-        let guest = Box::pin(self.drive(job, &mut cell, &mut threads));
+        let guest = Box::pin(self.drive(job, &mut made));
         let mut result = self.watch(&control, guest).await;
         // The slot is free before anyone hears of the end.
-        let mut left = match (cell, threads) {
+        let mut left = match (made.instance, made.threads) {
             (Some(cell), _) => self.take_down(cell).await,
             (_, Some(threads)) => Box::pin(self.end_threads(threads)).await,
             (None, None) => LeftByInstance::default(),
@@ -83,6 +91,9 @@ impl InstanceRunner {
             0 => ended_us,
             started => started,
         };
+        if let Some(module) = made.module {
+            module.brevity.note(ended_us.saturating_sub(started_us));
+        }
         self.meters.ended(&result);
         let times = CallTimes { accepted_us: 0, started_us, ended_us };
         // What its children left is given back before anyone hears of the end, too.
@@ -114,13 +125,9 @@ impl InstanceRunner {
         })
     }
 
-    async fn drive(
-        &self,
-        job: &mut FunctionJob,
-        slot: &mut Option<WasmInstance>,
-        threads: &mut Option<ThreadedInstance>,
-    ) -> Result<u8, CallError> {
+    async fn drive(&self, job: &mut FunctionJob, made: &mut MadeForCall) -> Result<u8, CallError> {
         let module = self.module(job.call.entry.wasm).await?;
+        made.module = Some(module.clone());
         job.control.set_started_us(now_us());
         job.host.started();
         let timed = self.meters.started().then(Instant::now);
@@ -129,16 +136,17 @@ impl InstanceRunner {
             (false, true) => PathManner::Either,
             (false, false) => PathManner::Confined,
         };
+        // What few calls need is boxed: this future has room for all of it.
         let state = match job.rank.is_some() {
-            true => self.rank(job, manner).await?,
+            true => Box::pin(self.rank(job, manner)).await?,
             false => self.function(job, manner),
         };
         if let ModuleImports::Threaded(_, memory) = &module.imports {
             let started = ThreadedInstance::start(self, (module.clone(), memory.clone()), state)?;
-            return threads.insert(started).run().await;
+            return Box::pin(made.threads.insert(started).run()).await;
         }
         let (module, warm) = module.next();
-        let cell = slot.insert(WasmInstance::new(module.clone(), warm, state));
+        let cell = made.instance.insert(WasmInstance::new(module.clone(), warm, state));
         let instance = cell.instantiate().await?;
         if let Some(begun) = timed {
             self.meters.instantiated(begun.elapsed());

@@ -1,5 +1,6 @@
 //! What the host knows of the instance that runs a call: the data of its store.
 
+use std::any::Any;
 use std::collections::BTreeSet;
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, OnceLock};
@@ -184,6 +185,12 @@ impl InstanceState {
         {
             thread.give(resources);
         }
+    }
+
+    /// What it is in an MPI job, and the runtime that it runs on, if it has no threads.
+    pub fn lone_rank(&mut self) -> Option<(&mut (dyn Any + Send + Sync), &Handle)> {
+        let resources = self.resources.as_mut().filter(|_| self.thread.is_none())?;
+        Some((resources.mpi.as_deref_mut()?, &self.workers))
     }
 
     /// The arguments of `main`, after the function's name.

@@ -8,6 +8,7 @@ use wasmtime::{
 };
 
 use super::ending::{GuestStop, c_stack_overflow, exit, stopped};
+use super::exports;
 use super::left::LeftByInstance;
 use super::memory::cleaning;
 use super::module::{ModuleImports, ReadyModule};
@@ -159,7 +160,7 @@ impl WasmInstance {
         if !matches!(error.downcast_ref::<Trap>(), Some(Trap::MemoryOutOfBounds)) {
             return false;
         }
-        let pointer = instance.get_global(&mut self.store, "__stack_pointer");
+        let pointer = instance.get_global(&mut self.store, exports::STACK_POINTER);
         let state = self.store.data();
         let own = state.memory.map(|memory| memory.data_size(&self.store));
         let size = own.or_else(|| Some(state.thread.as_ref()?.group.memory.data_size()));

@@ -12,15 +12,16 @@
 //! | `turn` | what a guest has started and woken on this thread |
 //! | `waker` | whether a guest was woken, and how many wait for a worker |
 //! | `lingering` | the one worker that lingers |
+//! | `visiting` | short calls that need no worker |
 
 mod lingering;
 #[cfg(test)]
 mod tests;
 mod turn;
+mod visiting;
 mod waker;
 
 use std::future::poll_fn;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
@@ -31,7 +32,8 @@ use tokio::task::coop::unconstrained;
 use lingering::IdleLookout;
 pub use lingering::ReceiveUntil;
 pub use turn::{CarriedGuests, GuestRun, do_not_linger, offer_woken, others_wait};
-use turn::{GuestQueue, WorkerTurn};
+use turn::{GuestQueue, WorkerTurn, runs_to_end};
+pub use visiting::run_short_call_here;
 use waker::GuestWaker;
 
 /// How long a task goes on by itself, and how long while other guests wait for a worker.
@@ -53,6 +55,15 @@ impl GuestCarriers {
     /// Says how a worker that lingers reads the network. The first way stays.
     pub fn receive_by(&self, receive: ReceiveUntil) {
         self.lookout.receive_by(receive);
+    }
+
+    /// Keeps a guest for this thread, if [a request here](run_short_call_here) runs it.
+    pub fn keep_for_request(
+        &self,
+        guest: GuestRun,
+        is_short: impl FnOnce() -> bool,
+    ) -> Result<(), GuestRun> {
+        visiting::keep(&self.queue, guest, is_short)
     }
 
     /// Has a guest run: next on this worker, on the one that lingers, or on any. Never waits.
@@ -150,11 +161,8 @@ impl<'a> GuestCarrier<'a> {
         true
     }
 
-    /// Runs a guest up to its first wait. Its own actor polls it again, with a waker that counts.
     fn run_chained(&self, mut guest: GuestRun, turn: &WorkerTurn) {
-        let poll = || guest.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-        // The hook has logged a panic, and a guest that is dropped tells its caller.
-        if let Ok(Poll::Pending) = catch_unwind(AssertUnwindSafe(poll)) {
+        if !runs_to_end(&mut guest) {
             self.all.queue.assign(guest, turn.take_next());
         }
     }

@@ -2,8 +2,10 @@
 //! whether a guest was put where tokio runs it next. No other worker finds either of them.
 
 use std::cell::{Cell, RefCell};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicIsize, Ordering};
+use std::task::{Context, Waker};
 
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
@@ -12,8 +14,9 @@ use tokio::runtime::Handle;
 pub type GuestRun = BoxFuture<'static, ()>;
 
 thread_local! {
-    /// The queue of the task that runs here.
+    /// The queue of the task that runs here, or ran last: all workers would write to its count.
     static QUEUE: RefCell<Option<Arc<GuestQueue>>> = const { RefCell::new(None) };
+    static HAS_TURN: Cell<bool> = const { Cell::new(false) };
     static NEXT: RefCell<Option<GuestRun>> = const { RefCell::new(None) };
     /// Whether a guest was woken or assigned here, and not offered since.
     static WOKE: Cell<bool> = const { Cell::new(false) };
@@ -72,7 +75,7 @@ impl GuestQueue {
     /// Keeps a guest for the task that runs here, if it is the only one that was started or woken.
     /// Several go where other workers find them.
     pub fn keep_here(self: &Arc<Self>, guest: GuestRun) -> Result<(), GuestRun> {
-        if !QUEUE.with_borrow(|here| here.as_ref().is_some_and(|here| Arc::ptr_eq(here, self))) {
+        if here(|here| Arc::ptr_eq(here, self)) != Some(true) {
             return Err(guest);
         }
         self.assign_next();
@@ -113,7 +116,10 @@ impl Drop for QueuePlace {
 impl WorkerTurn {
     /// It begins, with the guest that is to run next.
     pub fn begin(queue: &Arc<GuestQueue>, next: Option<GuestRun>) -> Self {
-        QUEUE.set(Some(queue.clone()));
+        HAS_TURN.set(true);
+        if here(|last| Arc::ptr_eq(last, queue)) != Some(true) {
+            QUEUE.set(Some(queue.clone()));
+        }
         NEXT.set(next);
         WOKE.set(false);
         SLEEPS.set(false);
@@ -144,14 +150,21 @@ impl WorkerTurn {
 
 impl Drop for WorkerTurn {
     fn drop(&mut self) {
-        if let Some(queue) = QUEUE.take() {
-            queue.assign_next();
-        }
+        here(GuestQueue::assign_next);
+        HAS_TURN.set(false);
     }
 }
 
+/// Runs a guest up to its first wait; returns whether it is over instead. If not, an actor of its own
+/// must poll it again, with a waker that counts.
+pub fn runs_to_end(guest: &mut GuestRun) -> bool {
+    let poll = || guest.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready();
+    // The hook has logged a panic, and a guest that is dropped tells its caller.
+    catch_unwind(AssertUnwindSafe(poll)).unwrap_or(true)
+}
+
 fn here<T>(with: impl FnOnce(&Arc<GuestQueue>) -> T) -> Option<T> {
-    QUEUE.with_borrow(|queue| queue.as_ref().map(with))
+    HAS_TURN.get().then(|| QUEUE.with_borrow(|queue| queue.as_ref().map(with)))?
 }
 
 /// The guest here goes on: those that it has started or woken are offered to idle workers.

@@ -9,7 +9,7 @@ use crate::errno::{CallError, Errno};
 use crate::instance::memory::handle::MemoryHandle;
 use crate::instance::memory::memfd::PAGE;
 use crate::instance::memory::regions::{InstanceRegions, RegionKind};
-use crate::instance::{InstanceState, threads};
+use crate::instance::{InstanceState, exports, threads};
 
 /// Allocates guest memory with the guest's own `malloc`; 0 when it has none left.
 /// `FAASM_ENOSYS` when the module does not export `malloc`. An error ends the call.
@@ -17,7 +17,7 @@ pub async fn malloc(
     caller: &mut Caller<'_, InstanceState>,
     len: u32,
 ) -> wasmtime::Result<Result<u32, Errno>> {
-    match function::<u32, u32>(caller, "malloc") {
+    match function::<u32, u32>(caller, exports::MALLOC) {
         Some(malloc) => call_back(caller, &malloc, len).await.map(Ok),
         None => Ok(Err(Errno::NoSys)),
     }
@@ -116,7 +116,7 @@ fn grow(caller: &mut Caller<'_, InstanceState>, bytes: u64) -> wasmtime::Result<
 
 /// Gives memory of `malloc` back.
 pub async fn free(caller: &mut Caller<'_, InstanceState>, pointer: u32) -> wasmtime::Result<()> {
-    match function::<u32, ()>(caller, "free") {
+    match function::<u32, ()>(caller, exports::FREE) {
         Some(free) => call_back(caller, &free, pointer).await,
         None => Ok(()),
     }

@@ -12,4 +12,5 @@ mod loading;
 mod pinning;
 mod sharing;
 mod table;
+mod visits;
 mod wasi;

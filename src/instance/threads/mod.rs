@@ -3,7 +3,7 @@
 //!
 //! | file | what it decides |
 //! |---|---|
-//! | `rewrite`, `patch` | how such a module is changed before it is compiled |
+//! | `rewrite` | how such a module is changed before it is compiled |
 //! | `imports` | what the changed module calls |
 //! | `group` | how threads begin and end, and what they share |
 //! | `scheduler`, `run_queue` | which thread runs, and on how many workers |
@@ -17,7 +17,6 @@ mod group;
 pub(super) mod imports;
 mod limiter;
 mod lock;
-mod patch;
 pub(super) mod rewrite;
 mod run_queue;
 mod scheduler;

@@ -15,7 +15,7 @@ use wasmparser::{
 };
 use wasmtime::{Result, bail, ensure, format_err};
 
-use super::patch::ModulePatch;
+use crate::instance::patch::ModulePatch;
 
 /// The module of the hooks' imports.
 pub const HOOK_MODULE: &str = "faasm:threads";

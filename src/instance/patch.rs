@@ -30,10 +30,16 @@ impl<'a> ModulePatch<'a> {
 
     /// Adds to the number that begins at an offset; what follows the number may be appended to the result.
     pub fn raise(&mut self, at: usize, by: u32) -> Result<&mut Vec<u8>> {
+        let raised = self.reader(at).read_var_u32()?.checked_add(by);
+        self.set(at, raised.ok_or_else(|| format_err!("an index is too large"))?)
+    }
+
+    /// Replaces that number.
+    pub fn set(&mut self, at: usize, number: u32) -> Result<&mut Vec<u8>> {
         let mut reader = self.reader(at);
-        let raised = reader.read_var_u32()?.checked_add(by);
+        reader.read_var_u32()?;
         let copy = self.replace(at..reader.original_position())?;
-        raised.ok_or_else(|| format_err!("an index is too large"))?.encode(copy);
+        number.encode(copy);
         Ok(copy)
     }
 

@@ -1,0 +1,388 @@
+//! Takes out of a program what nothing can reach. Pure.
+//!
+//! `faasm-cc` exports all that it links, for libraries. Every instance would pay for those exports and for the imports
+//! that they call, and the compiler for their code. Functions with a body keep their numbers, which traps show: an
+//! import that goes becomes a function before them, and one that is not reached only traps.
+
+use std::ops::Range;
+
+use wasm_encoder::{
+    CodeSection, Encode, EntityType, ExportSection, Function, ImportSection, Module, RawSection,
+};
+use wasmparser::{
+    ElementItems, Export, ExternalKind, FunctionBody, Import, Operator, Parser, Payload, TableInit,
+    TypeRef, ValType, Validator,
+};
+use wasmtime::{Result, bail, ensure, format_err};
+
+use super::exports;
+use super::patch::ModulePatch;
+
+/// With fewer exports to lose a program stays as it is.
+const FEW_EXPORTS: usize = 8;
+
+/// The program without that; `None` if it has little to lose, may load libraries, or is no plain and valid one.
+pub fn pruned(wasm: &[u8]) -> Option<Vec<u8>> {
+    let program = ProgramGraph::of(wasm).ok()?;
+    if program.exports.iter().filter(|export| !is_wanted(export)).count() < FEW_EXPORTS {
+        return None;
+    }
+    // What is wrong in a part that goes is an error all the same.
+    Validator::new().validate_all(wasm).ok()?;
+    let reached = program.reached().ok()?;
+    let uses_names = |(import, reached): (&FunctionImport<'_>, &bool)| {
+        *reached && import.module == "faasm" && import.name.starts_with("library_")
+    };
+    if program.imports.iter().zip(&reached.functions).any(uses_names) {
+        return None;
+    }
+    let pruned = PrunedProgram::new(wasm, program, reached).write().ok()?;
+    // It is not where a constant names a global that went, or only an export declared a function.
+    Validator::new().validate_all(&pruned).is_ok().then_some(pruned)
+}
+
+fn is_wanted(export: &Export<'_>) -> bool {
+    let may_go = matches!(export.kind, ExternalKind::Func | ExternalKind::Global);
+    !may_go || exports::ALL.contains(&export.name)
+}
+
+struct FunctionImport<'a> {
+    module: &'a str,
+    name: &'a str,
+    of_type: u32,
+}
+
+/// The functions of a program, and where they are named.
+#[derive(Default)]
+struct ProgramGraph<'a> {
+    imports: Vec<FunctionImport<'a>>,
+    memories: Vec<Import<'a>>,
+    bodies: Vec<FunctionBody<'a>>,
+    exports: Vec<Export<'a>>,
+    /// Where each global begins.
+    globals: Vec<usize>,
+    /// The functions of tables and the one that starts, each with the offset of its number.
+    listed: Vec<(usize, u32)>,
+}
+
+/// What can be reached.
+struct ReachedParts {
+    functions: Vec<bool>,
+    /// How many of the first globals.
+    globals: usize,
+}
+
+impl<'a> ProgramGraph<'a> {
+    fn of(wasm: &'a [u8]) -> Result<Self> {
+        let mut graph = Self::default();
+        for payload in Parser::new(0).parse_all(wasm) {
+            graph.add(payload?)?;
+        }
+        ensure!(!graph.bodies.is_empty(), "it has no code");
+        Ok(graph)
+    }
+
+    fn add(&mut self, payload: Payload<'a>) -> Result<()> {
+        match payload {
+            Payload::ImportSection(imports) => {
+                for import in imports.into_imports() {
+                    self.add_import(import?)?;
+                }
+            }
+            Payload::TableSection(tables) => {
+                for table in tables {
+                    ensure!(matches!(table?.init, TableInit::RefNull), "a table has a first value");
+                }
+            }
+            Payload::GlobalSection(globals) => {
+                for global in globals.into_iter_with_offsets() {
+                    let (at, global) = global?;
+                    let is_reference = matches!(global.ty.content_type, ValType::Ref(_));
+                    ensure!(!is_reference, "a global may name a function");
+                    self.globals.push(at);
+                }
+            }
+            Payload::ExportSection(exports) => {
+                self.exports = exports.into_iter().collect::<wasmparser::Result<_>>()?;
+            }
+            Payload::StartSection { func, range } => self.listed.push((range.start, func)),
+            Payload::ElementSection(elements) => {
+                for element in elements {
+                    let ElementItems::Functions(functions) = element?.items else {
+                        bail!("expressions name functions");
+                    };
+                    for function in functions.into_iter_with_offsets() {
+                        self.listed.push(function?);
+                    }
+                }
+            }
+            Payload::CodeSectionEntry(body) => self.bodies.push(body),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn add_import(&mut self, import: Import<'a>) -> Result<()> {
+        let Import { module, name, ty } = import;
+        match ty {
+            TypeRef::Func(of_type) => self.imports.push(FunctionImport { module, name, of_type }),
+            TypeRef::Memory(_) => self.memories.push(import),
+            _ => bail!("it imports what the host does not offer"),
+        }
+        Ok(())
+    }
+
+    /// The program must be valid.
+    fn reached(&self) -> Result<ReachedParts> {
+        let mut functions = vec![false; self.imports.len() + self.bodies.len()];
+        let wanted = |kind| {
+            let wanted = self.exports.iter().filter(move |it| it.kind == kind && is_wanted(it));
+            wanted.map(|export| export.index)
+        };
+        let listed = self.listed.iter().map(|(_, function)| *function);
+        let mut next: Vec<u32> = wanted(ExternalKind::Func).chain(listed).collect();
+        let mut last_global = wanted(ExternalKind::Global).max();
+        while let Some(function) = next.pop() {
+            let function = function as usize;
+            if std::mem::replace(&mut functions[function], true) {
+                continue;
+            }
+            let Some(own) = function.checked_sub(self.imports.len()) else { continue };
+            for operator in self.bodies[own].get_operators_reader()? {
+                match operator? {
+                    Operator::GlobalGet { global_index } | Operator::GlobalSet { global_index } => {
+                        last_global = last_global.max(Some(global_index));
+                    }
+                    other => next.extend(named_function(&other)),
+                }
+            }
+        }
+        Ok(ReachedParts { functions, globals: last_global.map_or(0, |last| last as usize + 1) })
+    }
+}
+
+fn named_function(operator: &Operator<'_>) -> Option<u32> {
+    match *operator {
+        Operator::Call { function_index }
+        | Operator::ReturnCall { function_index }
+        | Operator::RefFunc { function_index } => Some(function_index),
+        _ => None,
+    }
+}
+
+/// Writes what is left of a program.
+struct PrunedProgram<'a> {
+    wasm: &'a [u8],
+    program: ProgramGraph<'a>,
+    reached: ReachedParts,
+    /// The new number of each import that stays.
+    numbers: Vec<u32>,
+}
+
+impl<'a> PrunedProgram<'a> {
+    fn new(wasm: &'a [u8], program: ProgramGraph<'a>, reached: ReachedParts) -> Self {
+        let imports = reached.functions.iter().take(program.imports.len());
+        let count_before = |count: &mut u32, stays: &bool| {
+            Some(std::mem::replace(count, *count + u32::from(*stays)))
+        };
+        let numbers = imports.scan(0, count_before).collect();
+        Self { wasm, program, reached, numbers }
+    }
+
+    fn number(&self, function: u32) -> u32 {
+        self.numbers.get(function as usize).copied().unwrap_or(function)
+    }
+
+    /// The imports that stay, or those that go.
+    fn imports(&self, stay: bool) -> impl Iterator<Item = &FunctionImport<'a>> {
+        let all = self.program.imports.iter().zip(&self.reached.functions);
+        all.filter(move |(_, reached)| **reached == stay).map(|(import, _)| import)
+    }
+
+    fn write(&self) -> Result<Vec<u8>> {
+        let mut module = Module::new();
+        for payload in Parser::new(0).parse_all(self.wasm) {
+            let payload = payload?;
+            let Some((id, range)) = payload.as_section() else { continue };
+            match payload {
+                Payload::ImportSection(_) => module.section(&self.import_section()),
+                Payload::ExportSection(_) => module.section(&self.export_section()),
+                Payload::CodeSectionStart { .. } => module.section(&self.code_section()?),
+                // The others may name places in the code, which have moved.
+                Payload::CustomSection(custom) if custom.name() != "name" => continue,
+                other => module.section(&RawSection { id, data: &self.patched(&other, range)? }),
+            };
+        }
+        Ok(module.finish())
+    }
+
+    fn patched(&self, section: &Payload<'a>, range: Range<usize>) -> Result<Vec<u8>> {
+        let mut patch = ModulePatch::new(self.wasm, range.clone());
+        match section {
+            Payload::FunctionSection(_) => {
+                let gone = u32::try_from(self.imports(false).count())?;
+                let before = patch.raise(range.start, gone)?;
+                self.imports(false).for_each(|import| import.of_type.encode(before));
+            }
+            Payload::GlobalSection(_) => {
+                if let Some(first_gone) = self.program.globals.get(self.reached.globals) {
+                    patch.set(range.start, u32::try_from(self.reached.globals)?)?;
+                    patch.replace(*first_gone..range.end)?;
+                }
+            }
+            _ => {
+                let within = self.program.listed.iter().filter(|(at, _)| range.contains(at));
+                for (at, function) in within {
+                    patch.set(*at, self.number(*function))?;
+                }
+            }
+        }
+        patch.finish()
+    }
+
+    fn import_section(&self) -> ImportSection {
+        let mut section = ImportSection::new();
+        for import in &self.program.memories {
+            let TypeRef::Memory(memory) = import.ty else { continue };
+            let memory = wasm_encoder::MemoryType {
+                minimum: memory.initial,
+                maximum: memory.maximum,
+                memory64: memory.memory64,
+                shared: memory.shared,
+                page_size_log2: memory.page_size_log2,
+            };
+            section.import(import.module, import.name, memory);
+        }
+        for import in self.imports(true) {
+            section.import(import.module, import.name, EntityType::Function(import.of_type));
+        }
+        section
+    }
+
+    fn export_section(&self) -> ExportSection {
+        use wasm_encoder::ExportKind as Kind;
+        let mut section = ExportSection::new();
+        for Export { name, kind, index } in self.program.exports.iter().filter(|it| is_wanted(it)) {
+            match kind {
+                ExternalKind::Func | ExternalKind::FuncExact => {
+                    section.export(name, Kind::Func, self.number(*index))
+                }
+                ExternalKind::Table => section.export(name, Kind::Table, *index),
+                ExternalKind::Memory => section.export(name, Kind::Memory, *index),
+                ExternalKind::Global => section.export(name, Kind::Global, *index),
+                ExternalKind::Tag => section.export(name, Kind::Tag, *index),
+            };
+        }
+        section
+    }
+
+    fn code_section(&self) -> Result<CodeSection> {
+        let mut traps = Function::new([]);
+        traps.instructions().unreachable().end();
+        let mut section = CodeSection::new();
+        for _ in self.imports(false) {
+            section.function(&traps);
+        }
+        let reached = self.reached.functions.get(self.program.imports.len()..);
+        let reached = reached.ok_or_else(|| format_err!("functions are missing"))?;
+        for (body, reached) in self.program.bodies.iter().zip(reached) {
+            match reached {
+                true => section.raw(&self.body(body)?),
+                false => section.function(&traps),
+            };
+        }
+        Ok(section)
+    }
+
+    fn body(&self, body: &FunctionBody<'a>) -> Result<Vec<u8>> {
+        let mut patch = ModulePatch::new(self.wasm, body.range());
+        for operator in body.get_operators_reader()?.into_iter_with_offsets() {
+            let (operator, at) = operator?;
+            if let Some(function) = named_function(&operator) {
+                // Behind the one byte of the instruction.
+                patch.set(at + 1, self.number(function))?;
+            }
+        }
+        patch.finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wasmtime::{Engine, Linker, Store, WasmBacktrace};
+
+    use super::*;
+
+    /// A program with these parts behind its imports, and many exports that nobody wants.
+    fn program(imports: &str, parts: &str) -> Vec<u8> {
+        let unwanted: String = (0..FEW_EXPORTS)
+            .map(|n| format!(r#"(func (export "f{n}") (result i32) (call $unused))"#))
+            .collect();
+        let unused = r#"(import "host" "unused" (func $unused (result i32)))"#;
+        wat::parse_str(format!("(module {unused} {imports} {unwanted} {parts})")).unwrap()
+    }
+
+    fn run(wasm: &[u8]) -> Result<i32> {
+        let engine = Engine::default();
+        let mut linker = Linker::new(&engine);
+        for (name, gives) in [("unused", 1000), ("one", 1), ("ten", 10), ("hundred", 100)] {
+            linker.func_wrap("host", name, move || gives)?;
+        }
+        let mut store = Store::new(&engine, ());
+        let instance = linker.instantiate(&mut store, &wasmtime::Module::new(&engine, wasm)?)?;
+        instance.get_typed_func::<(), i32>(&mut store, "main")?.call(&mut store, ())
+    }
+
+    #[test]
+    fn what_is_reached_by_calls_tables_and_the_start_stays_and_the_rest_goes() {
+        let wasm = program(
+            r#"(import "host" "one" (func $one (result i32)))
+               (import "host" "unused" (func (result i32)))
+               (import "host" "ten" (func $ten (result i32)))
+               (import "host" "hundred" (func $hundred (result i32)))"#,
+            r#"(global $sum (mut i32) (i32.const 0)) (global (export "data") i32 (i32.const 7))
+               (table 1 funcref) (elem (i32.const 0) $ten)
+               (func $begin (global.set $sum (call $hundred))) (start $begin)
+               (func $inner (result i32) (return_call $one))
+               (func (export "main") (result i32)
+                   (i32.add (global.get $sum)
+                       (i32.add (call $inner) (call_indirect (result i32) (i32.const 0)))))"#,
+        );
+        let left = pruned(&wasm).unwrap();
+        assert_eq!((run(&wasm).unwrap(), run(&left).unwrap()), (111, 111));
+        let graph = ProgramGraph::of(&left).unwrap();
+        let imports: Vec<_> = graph.imports.iter().map(|import| import.name).collect();
+        assert_eq!(imports, ["one", "ten", "hundred"]);
+        assert_eq!((graph.exports.len(), graph.globals.len()), (1, 1));
+    }
+
+    #[test]
+    fn a_trap_names_the_same_functions() {
+        let wasm = program(
+            "",
+            r#"(func $deep (result i32) unreachable) (func (export "main") (result i32) (call $deep))"#,
+        );
+        let frames = |wasm: &[u8]| {
+            let error = run(wasm).unwrap_err();
+            let frames = error.downcast_ref::<WasmBacktrace>().unwrap().frames().iter();
+            frames.map(|it| (it.func_index(), it.func_name().map(String::from))).collect::<Vec<_>>()
+        };
+        assert_eq!(frames(&pruned(&wasm).unwrap()), frames(&wasm));
+        assert_eq!(frames(&wasm)[0].1.as_deref(), Some("deep"));
+    }
+
+    #[test]
+    fn a_program_keeps_its_exports_only_if_it_can_look_names_up() {
+        let find = r#"(import "faasm" "library_find" (func $find))"#;
+        assert_eq!(pruned(&program(find, r#"(func (export "_start") (call $find))"#)), None);
+        assert!(pruned(&program(find, r#"(func (export "_start"))"#)).is_some());
+    }
+
+    #[test]
+    fn pruning_neither_mends_a_program_nor_breaks_one() {
+        assert_eq!(pruned(&program("", r#"(func (export "wrong") (result i32))"#)), None);
+        let declared_by_export =
+            r#"(func $f (export "f")) (func (export "_start") (drop (ref.func $f)))"#;
+        assert_eq!(pruned(&program("", declared_by_export)), None);
+    }
+}
