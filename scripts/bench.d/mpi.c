@@ -1,6 +1,6 @@
 // What scripts/bench mpi measures: the same program for faasm and for another MPI.
 //
-// usage: mpi latency|polling|bandwidth|barrier|allreduce COUNT|alltoall COUNT|jacobi N SWEEPS|nothing
+// usage: mpi latency|polling|shared|bandwidth|barrier|allreduce COUNT|alltoall COUNT|jacobi N SWEEPS|nothing
 //
 // Rank 0 prints numbers: microseconds a time, MB/s for the bandwidth, seconds in all and in MPI for
 // jacobi.
@@ -9,6 +9,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+
+#ifdef __wasm__
+#include <faasm.h>
+#endif
 
 static int rank, size;
 
@@ -147,6 +151,39 @@ static void jacobi(int n, int sweeps)
     free(next);
 }
 
+// The same half trip through memory that both ranks have mapped, without any call: what the cores
+// allow.
+static double shared_half_trip(int times)
+{
+    const int line = 128 / sizeof(long long);
+    const size_t bytes = 2 * line * sizeof(long long);
+#ifdef __wasm__
+    uint64_t len = bytes;
+    volatile long long *cells = (volatile long long *)get_state("cells", &len, FAASM_STATE_CREATE);
+#else
+    volatile long long *cells;
+    MPI_Win window;
+    MPI_Aint len;
+    int unit;
+    MPI_Win_allocate_shared(rank == 0 ? bytes : 0, 1, MPI_INFO_NULL, MPI_COMM_WORLD, &cells, &window);
+    MPI_Win_shared_query(window, 0, &len, &unit, &cells);
+#endif
+    if (!cells)
+        MPI_Abort(MPI_COMM_WORLD, 2);
+    volatile long long *mine = cells + rank * line, *other = cells + (1 - rank) * line;
+    *mine = 0;
+    MPI_Barrier(MPI_COMM_WORLD);
+    const double begun = MPI_Wtime();
+    for (int turn = 1; turn <= times; turn++) {
+        while (*other < turn - 1 + rank) {
+        }
+        *mine = turn;
+    }
+    const double took = MPI_Wtime() - begun;
+    MPI_Barrier(MPI_COMM_WORLD);
+    return took * 1e6 / times / 2;
+}
+
 int main(int argc, char **argv)
 {
     MPI_Init(&argc, &argv);
@@ -159,7 +196,9 @@ int main(int argc, char **argv)
     if (polls || strcmp(what, "latency") == 0) {
         half_trip(8, 200, polls);
         found = half_trip(8, 5000, polls);
-    } else if (strcmp(what, "bandwidth") == 0) {
+    } else if (strcmp(what, "shared") == 0 && size == 2)
+        found = shared_half_trip(200000);
+    else if (strcmp(what, "bandwidth") == 0) {
         bandwidth(2 << 20, 5);
         found = bandwidth(2 << 20, 40);
     } else if (strcmp(what, "jacobi") == 0)

@@ -4,12 +4,14 @@
 use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
 use wasmtime::{Caller, FuncType, Linker, Val, ValType};
 
 use super::abi::{self, AbiFunction, PassingMode};
 use super::api;
+use super::api::p2p::{ShortPath, short_path};
 use super::context::{CallArguments, CallContext};
 use super::engine::{RankRequest, RequestStatus};
 use super::error::{MpiError, Result};
@@ -70,6 +72,17 @@ pub fn link(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
 /// The result of an import that waits.
 type ImportFuture<'a> = Box<dyn Future<Output = wasmtime::Result<i32>> + Send + 'a>;
 
+/// That of a call which went well at once. It has no bytes, so its box is not allocated.
+struct Succeeded;
+
+impl Future for Succeeded {
+    type Output = wasmtime::Result<i32>;
+
+    fn poll(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Self::Output> {
+        Poll::Ready(Ok(0))
+    }
+}
+
 /// An import: a function of the standard, and what serves it; nothing, if that is not supported.
 #[derive(Clone, Copy)]
 struct MpiImport {
@@ -98,6 +111,7 @@ impl MpiImport {
     }
 
     fn link_narrow(self, linker: &mut Linker<InstanceState>, name: &str) -> wasmtime::Result<()> {
+        let short = short_path(self.function.name);
         macro_rules! link {
             ($($n:literal => ($($value:ident)*),)*) => {
                 match self.function.parameters.len() {
@@ -105,7 +119,7 @@ impl MpiImport {
                         "env",
                         name,
                         move |caller, ($($value,)*): ($(narrow!($value),)*)| {
-                            self.serve(caller, &[$($value),*])
+                            self.serve(short, caller, &[$($value),*])
                         },
                     ),)*
                     _ => return self.link_any(linker, name),
@@ -160,7 +174,15 @@ impl MpiImport {
         CallArguments::new(self.function.name, self.function.large, given)
     }
 
-    fn serve<'a>(self, caller: Caller<'a, InstanceState>, given: &[i32]) -> ImportFuture<'a> {
+    fn serve<'a>(
+        self,
+        short: Option<ShortPath>,
+        mut caller: Caller<'a, InstanceState>,
+        given: &[i32],
+    ) -> ImportFuture<'a> {
+        if short.is_some_and(|short| short(&mut caller, given)) {
+            return Box::new(Succeeded);
+        }
         let args = self.args(given.iter().map(|value| i64::from(*value)));
         self.begin(caller, args)
     }
@@ -174,7 +196,7 @@ impl MpiImport {
         match self.at_once(&mut cx, &args) {
             BegunCall::Done(code) => {
                 cx.end();
-                Box::new(std::future::ready(Ok(code)))
+                if code == 0 { Box::new(Succeeded) } else { Box::new(std::future::ready(Ok(code))) }
             }
             BegunCall::Failed(error) => Box::new(self.fail(cx, args, error)),
             BegunCall::Waits(request) => Box::new(self.finish(cx, args, Some(request))),

@@ -102,6 +102,14 @@ impl MpiRank {
         }
     }
 
+    /// The same, lent; `None` also where that needs a second look.
+    pub fn complete_comm(&self, handle: i32) -> Option<&Communicator> {
+        match handle {
+            c::MPI_COMM_WORLD => Some(&self.world),
+            _ => self.comms.get(handle).map(|comm| &**comm).filter(|comm| comm.becomes.is_none()),
+        }
+    }
+
     /// A handle of a communicator.
     pub fn handle_of(&self, comm: &Arc<Communicator>) -> i32 {
         if Arc::ptr_eq(comm, &self.world) {

@@ -122,16 +122,14 @@ impl RankEndpoint {
     /// Begins to receive, and looks out for the message from the first moment on.
     pub fn expect(&self, pattern: MatchPattern, target: SendTarget) -> Arc<RankRequest> {
         let mailbox = &self.place.inbox;
-        let untroubled = || !self.world.trouble.load(Ordering::Acquire);
         // A short message needs no posted receive. A longer one would be copied twice without.
         if let SendTarget::Guest(span) = &target
             && span.bytes() <= MOST as u64
         {
-            let stirs = || !(mailbox.is_empty() && untroubled());
-            if !stirs() && !self.spinner(pattern.world_source).until(stirs) {
+            if !self.has_news() && !self.spinner(pattern.world_source).until(|| self.has_news()) {
                 return self.receive(pattern, target);
             }
-            if let Some(message) = untroubled().then(|| mailbox.take_direct(&pattern)).flatten() {
+            if let Some(message) = self.take_direct(&pattern, MOST) {
                 return RankRequest::completed(span.take_short(&message));
             }
         }
@@ -139,6 +137,54 @@ impl RankEndpoint {
         let request = self.receive(pattern, target);
         self.spin_for(pattern.world_source, || request.is_done());
         request
+    }
+
+    /// The message for a receive of `room` bytes from this node, if it comes through a ring at once or after a spin.
+    pub fn receive_short(
+        &self,
+        pattern: &MatchPattern,
+        room: usize,
+        before_spin: impl FnOnce(),
+    ) -> Option<ShortMessage> {
+        if pattern.world_source.map_or(self.is_spread(), |rank| self.world.here(rank).is_none()) {
+            return None;
+        }
+        if !self.has_news() && self.may_spin() {
+            before_spin();
+            self.spinner(pattern.world_source).until(|| self.has_news());
+        }
+        self.take_direct(pattern, room)
+    }
+
+    /// Sends through a ring; `false` if the receiver has none with room now.
+    pub fn send_short(&self, to: u32, envelope: Envelope, bytes: &[u8]) -> bool {
+        let len = bytes.len() as u64;
+        let fill = |into: &mut [u8]| {
+            into.copy_from_slice(bytes);
+            true
+        };
+        let sent = self.put_short(to, ShortMessage::new(self.rank, envelope, len, fill));
+        if sent {
+            self.place.count(to, self.world.nodes.len(), len);
+        }
+        sent
+    }
+
+    fn put_short(&self, to: u32, message: Option<ShortMessage>) -> bool {
+        let place = self.world.here(to).filter(|_| !self.is_troubled());
+        place.zip(message).is_some_and(|(place, message)| place.inbox.put(&message))
+    }
+
+    fn take_direct(&self, pattern: &MatchPattern, room: usize) -> Option<ShortMessage> {
+        (!self.is_troubled()).then(|| self.place.inbox.take_direct(pattern, room))?
+    }
+
+    fn has_news(&self) -> bool {
+        !self.place.inbox.is_empty() || self.is_troubled()
+    }
+
+    fn is_troubled(&self) -> bool {
+        self.world.trouble.load(Ordering::Acquire)
     }
 
     /// Reads the network for a moment, or until something comes for this rank.
@@ -190,12 +236,8 @@ impl RankEndpoint {
             return request;
         };
         // What cannot be read is an error that is told below.
-        if mode != SendCompletion::Synchronous
-            && !self.world.trouble.load(Ordering::Acquire)
-            && let Some(short) =
-                ShortMessage::new(self.rank, envelope, bytes, |to| payload.read(to))
-            && place.inbox.put(&short)
-        {
+        let short = || ShortMessage::new(self.rank, envelope, bytes, |to| payload.read(to));
+        if mode != SendCompletion::Synchronous && self.put_short(to, short()) {
             return RankRequest::completed(RequestStatus::EMPTY);
         }
         let request = RankRequest::pending();

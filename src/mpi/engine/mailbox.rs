@@ -73,11 +73,11 @@ impl RankMailbox {
         true
     }
 
-    /// Takes a message straight from its ring, if nothing can be before it or before its receive.
-    pub fn take_direct(&self, pattern: &MatchPattern) -> Option<ShortMessage> {
+    /// Takes a message straight from its ring, if it fits and nothing can be before it or before its receive.
+    pub fn take_direct(&self, pattern: &MatchPattern, room: usize) -> Option<ShortMessage> {
         let inbox = self.inbox.lock();
         let mut rings = self.rings().filter(|_| inbox.is_empty());
-        rings.find_map(|ring| ring.take_if(|envelope| pattern.takes(envelope)))
+        rings.find_map(|ring| ring.take_if(|envelope, len| len <= room && pattern.takes(envelope)))
     }
 
     /// Whether no message is there, and no receive.
@@ -124,7 +124,7 @@ impl LockedInbox<'_> {
     fn empty_rings(&mut self) {
         for ring in self.mailbox.rings() {
             // Not more than it holds: a sender may fill it as fast as it is emptied.
-            for short in (0..CELLS).map_while(|_| ring.take_if(|_| true)) {
+            for short in (0..CELLS).map_while(|_| ring.take_if(|_, _| true)) {
                 let ShortMessage { envelope, from, .. } = short;
                 let body = MessageBody::Host(Bytes::copy_from_slice(short.bytes()));
                 let message =
@@ -221,7 +221,7 @@ mod tests {
     #[test]
     fn a_message_is_taken_from_its_ring_only_when_nothing_is_before_it() {
         let mailbox = RankMailbox::default();
-        let direct = |tag| mailbox.take_direct(&MatchPattern { tag, ..PATTERN });
+        let direct = |tag| mailbox.take_direct(&MatchPattern { tag, ..PATTERN }, MOST);
         assert!(mailbox.is_empty() && put(&mailbox, 1) && put(&mailbox, 2) && !mailbox.is_empty());
         assert_eq!(direct(Some(2)), None);
         assert_eq!(direct(None).map(|message| message.envelope.tag), Some(1));

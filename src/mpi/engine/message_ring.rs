@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use super::Envelope;
+use super::{Envelope, RequestStatus};
+use crate::mpi::constants as c;
 
 /// Most bytes of such a message.
 pub const MOST: usize = 8 * WORDS;
@@ -76,6 +77,11 @@ impl ShortMessage {
     pub fn bytes(&self) -> &[u8] {
         &self.bytes[..self.len]
     }
+
+    /// The status of a receive that takes all of it.
+    pub fn status(&self) -> RequestStatus {
+        RequestStatus::received(&self.envelope, self.len as u64, c::MPI_SUCCESS)
+    }
 }
 
 impl MessageRing {
@@ -108,14 +114,14 @@ impl MessageRing {
         self.first().is_some()
     }
 
-    /// Takes the first message out, if it is wanted.
-    pub fn take_if(&self, wanted: impl FnOnce(&Envelope) -> bool) -> Option<ShortMessage> {
+    /// Takes the first message out, if it is wanted with its envelope and length.
+    pub fn take_if(&self, wanted: impl FnOnce(&Envelope, usize) -> bool) -> Option<ShortMessage> {
         let (number, cell) = self.first()?;
         let (source, from) = halves(cell.sender.load(Ordering::Relaxed));
         let (tag, len) = halves(cell.mark.load(Ordering::Relaxed));
         let context = cell.context.load(Ordering::Relaxed);
         let envelope = Envelope { context, source, tag: tag.cast_signed() };
-        if !wanted(&envelope) {
+        if !wanted(&envelope, len as usize) {
             return None;
         }
         let mut message = ShortMessage { envelope, from, len: len as usize, bytes: [0; MOST] };
@@ -165,8 +171,8 @@ mod tests {
         for len in [0, 1, 8, 13, MOST] {
             let all: Vec<_> = (-3..).filter_map(|tag| message(7, tag, len)).take(CELLS).collect();
             assert!(!ring.has_message() && all.iter().all(|message| ring.put(message)));
-            assert!(!ring.put(&all[0]) && ring.take_if(|_| false).is_none());
-            assert_eq!(std::iter::from_fn(|| ring.take_if(|_| true)).collect::<Vec<_>>(), all);
+            assert!(!ring.put(&all[0]) && ring.take_if(|_, _| false).is_none());
+            assert_eq!(std::iter::from_fn(|| ring.take_if(|_, _| true)).collect::<Vec<_>>(), all);
         }
     }
 
@@ -186,7 +192,7 @@ mod tests {
             }
             let mut next = [0; 3];
             while next != [TIMES; 3] {
-                let Some(taken) = ring.take_if(|_| true) else {
+                let Some(taken) = ring.take_if(|_, _| true) else {
                     std::thread::yield_now();
                     continue;
                 };

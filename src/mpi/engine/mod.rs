@@ -38,6 +38,7 @@ mod worlds;
 use bytes::Bytes;
 
 pub use endpoint::RankEndpoint;
+pub use message_ring::MOST as SHORT_MESSAGE;
 pub use request::{RankRequest, RequestStatus};
 pub use world::{RankTraffic, RankWorld, sum};
 pub use worlds::Worlds;

@@ -27,6 +27,11 @@ fn messages_do_not_overtake_each_other() {
 }
 
 #[test]
+fn short_messages_behave_as_long_ones() {
+    passes("mpi/p2p_short", &[1, 2, 3]);
+}
+
+#[test]
 fn waits_and_tests_end_what_is_complete_and_nothing_else() {
     passes("mpi/p2p_requests", &[1, 2, 5]);
 }

@@ -7,6 +7,7 @@
 //! | [`entry`] | what a request handle names, and how it ends |
 //! | `check` | arguments of sends and receives, in the standard's order of errors |
 //! | `send`, `receive`, `both`, `persistent` | what begins a request |
+//! | `short` | short messages within a node, which need no request |
 //! | `wait`, `test`, `finish`, `free`, `look` | what ends it, or looks at it |
 //! | `probe` | messages before they are received |
 //! | `tasks` | what goes on while the program computes |
@@ -26,6 +27,7 @@ mod persistent;
 mod probe;
 mod receive;
 mod send;
+mod short;
 pub mod status;
 mod table;
 mod tasks;
@@ -36,6 +38,7 @@ use std::sync::Arc;
 
 pub use buffer::{BufferOwner, drain};
 pub use entry::{HeldRequest, RequestEntry, RequestKind, Restartable};
+pub use short::{ShortPath, short_path};
 pub use table::TABLE;
 
 use super::super::comm::Communicator;

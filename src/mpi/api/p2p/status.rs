@@ -1,6 +1,8 @@
 //! `MPI_Status` in a program's memory: source, tag and error, then words of our own, the number of
 //! bytes in two and whether it was cancelled in one; and the calls about it.
 
+use std::ops::Range;
+
 use crate::mpi::api::types;
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
@@ -21,6 +23,8 @@ pub const OF_NOBODY: RequestStatus =
 /// Where what is.
 const ERROR: u64 = 8;
 const OURS: u64 = 12;
+/// All but the error.
+pub const WITHOUT_ERROR: [Range<usize>; 2] = [0..ERROR as usize, OURS as usize..SIZE as usize];
 
 /// Writes a status, unless the program wants none; its error too if `with_error`, which is only
 /// for calls that end several requests.
@@ -33,18 +37,24 @@ pub fn write_status(
     if at.cast_signed() == c::MPI_STATUS_IGNORE {
         return Ok(());
     }
-    let at = u64::from(at);
+    let (at, bytes) = (u64::from(at), encode_status(status));
+    if with_error {
+        return memory.write(at, &bytes);
+    }
+    WITHOUT_ERROR
+        .into_iter()
+        .try_for_each(|part| memory.write(at + part.start as u64, &bytes[part]))
+}
+
+/// A status as it is in a program's memory.
+pub fn encode_status(status: &RequestStatus) -> [u8; SIZE as usize] {
     let mut bytes = [0; SIZE as usize];
     bytes[..4].copy_from_slice(&status.source.to_le_bytes());
     bytes[4..8].copy_from_slice(&status.tag.to_le_bytes());
     bytes[8..12].copy_from_slice(&status.error.to_le_bytes());
     bytes[12..20].copy_from_slice(&status.bytes.to_le_bytes());
     bytes[20..24].copy_from_slice(&i32::from(status.cancelled).to_le_bytes());
-    if with_error {
-        return memory.write(at, &bytes);
-    }
-    memory.write(at, &bytes[..8])?;
-    memory.write(at + OURS, &bytes[12..])
+    bytes
 }
 
 /// Reads a status.
