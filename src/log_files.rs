@@ -1,30 +1,20 @@
 //! The files under the logs of Raft and of the state. They hold the same bytes as those that raft-engine writes by
-//! itself, and are cheaper to sync:
-//!
-//! - Short writes go into blocks that were filled with zeros before. In blocks that are only allocated, each sync
-//!   would have to write that they are in use as well.
-//! - The whole blocks of a long write bypass the page cache, where each would take a fresh page and is seldom read.
-//!
-//! The engine must not recycle files: one is opened by its name a second time.
+//! itself, and are cheaper to sync: short writes go into blocks that were filled with zeros before. In blocks that are
+//! only allocated, each sync would have to write that they are in use as well.
 
-use std::fs::{File, OpenOptions};
 use std::io::{self, Seek, SeekFrom, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use raft_engine::env::{DefaultFileSystem, FileSystem, Handle, Permission, WriteExt};
+use raft_engine::env::{DefaultFileSystem, FileSystem, Permission, WriteExt};
 use raft_engine::{Config, Engine};
 
-/// What direct writes are aligned to, in the file and in memory.
-const BLOCK: usize = 4 << 10;
+/// A block of the file system, in bytes.
+const BLOCK: u64 = 4 << 10;
 /// Longest short write. For longer ones the zeros would cost more than they save.
 const SHORT: usize = 32 << 10;
 /// Zeros that are written at once.
 static ZEROS: [u8; 256 << 10] = [0; 256 << 10];
-/// Shortest long write, and the most bytes of one system call for it.
-const LONG: usize = 256 << 10;
-const MOST_DIRECT: usize = 2 << 20;
 
 type PlainHandle = <DefaultFileSystem as FileSystem>::Handle;
 type PlainWriter = <DefaultFileSystem as FileSystem>::Writer;
@@ -32,7 +22,7 @@ type PlainWriter = <DefaultFileSystem as FileSystem>::Writer;
 /// An engine over such files.
 pub type LogEngine = Engine<LogFiles>;
 
-/// Opens a log, or makes it. Blocks.
+/// Opens a log, or makes it. Its files are not recycled. Blocks.
 pub fn open(config: Config) -> raft_engine::Result<LogEngine> {
     let config = Config { enable_log_recycle: false, ..config };
     Engine::open_with_file_system(config, Arc::new(LogFiles))
@@ -41,37 +31,25 @@ pub fn open(config: Config) -> raft_engine::Result<LogEngine> {
 /// The files.
 pub struct LogFiles;
 
-/// One that is open.
-pub struct LogHandle {
-    plain: Arc<PlainHandle>,
-    path: PathBuf,
-}
-
 /// Appends to one.
 pub struct LogWriter {
     plain: PlainWriter,
-    /// The same file with `O_DIRECT`, as long as that works.
-    direct: Option<File>,
-    /// Room for the bytes of a direct write, somewhere in which they are aligned.
-    buffer: Vec<u8>,
     /// Up to where blocks are allocated, and up to where they were written.
     allocated: u64,
     filled: u64,
 }
 
 impl FileSystem for LogFiles {
-    type Handle = LogHandle;
+    type Handle = PlainHandle;
     type Reader = <DefaultFileSystem as FileSystem>::Reader;
     type Writer = LogWriter;
 
-    fn create<P: AsRef<Path>>(&self, path: P) -> io::Result<LogHandle> {
-        let path = path.as_ref().to_owned();
-        Ok(LogHandle { plain: Arc::new(DefaultFileSystem.create(&path)?), path })
+    fn create<P: AsRef<Path>>(&self, path: P) -> io::Result<PlainHandle> {
+        DefaultFileSystem.create(path)
     }
 
-    fn open<P: AsRef<Path>>(&self, path: P, permission: Permission) -> io::Result<LogHandle> {
-        let path = path.as_ref().to_owned();
-        Ok(LogHandle { plain: Arc::new(DefaultFileSystem.open(&path, permission)?), path })
+    fn open<P: AsRef<Path>>(&self, path: P, permission: Permission) -> io::Result<PlainHandle> {
+        DefaultFileSystem.open(path, permission)
     }
 
     fn delete<P: AsRef<Path>>(&self, path: P) -> io::Result<()> {
@@ -82,66 +60,21 @@ impl FileSystem for LogFiles {
         DefaultFileSystem.rename(from, to)
     }
 
-    fn new_reader(&self, handle: Arc<LogHandle>) -> io::Result<Self::Reader> {
-        DefaultFileSystem.new_reader(handle.plain.clone())
+    fn new_reader(&self, handle: Arc<PlainHandle>) -> io::Result<Self::Reader> {
+        DefaultFileSystem.new_reader(handle)
     }
 
-    fn new_writer(&self, handle: Arc<LogHandle>) -> io::Result<LogWriter> {
-        let plain = DefaultFileSystem.new_writer(handle.plain.clone())?;
-        let direct = OpenOptions::new().write(true).custom_flags(libc::O_DIRECT).open(&handle.path);
-        Ok(LogWriter { plain, direct: direct.ok(), buffer: Vec::new(), allocated: 0, filled: 0 })
-    }
-}
-
-impl Handle for LogHandle {
-    fn truncate(&self, offset: usize) -> io::Result<()> {
-        self.plain.truncate(offset)
-    }
-
-    fn file_size(&self) -> io::Result<usize> {
-        self.plain.file_size()
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        self.plain.sync()
+    fn new_writer(&self, handle: Arc<PlainHandle>) -> io::Result<LogWriter> {
+        Ok(LogWriter { plain: DefaultFileSystem.new_writer(handle)?, allocated: 0, filled: 0 })
     }
 }
 
 impl LogWriter {
-    fn write_long(&mut self, at: u64, bytes: &[u8]) -> io::Result<()> {
-        let (before, rest) = bytes.split_at((at.next_multiple_of(BLOCK as u64) - at) as usize);
-        let (blocks, behind) = rest.split_at(rest.len() / BLOCK * BLOCK);
-        let first = at + before.len() as u64;
-        if self.write_direct(first, blocks).is_err() {
-            // If the disk is to blame, it says so again, in the words that the engine knows.
-            self.direct = None;
-            return self.plain.write_all(bytes);
-        }
-        self.plain.write_all(before)?;
-        self.plain.seek(SeekFrom::Start(first + blocks.len() as u64))?;
-        self.plain.write_all(behind)
-    }
-
-    fn write_direct(&mut self, at: u64, blocks: &[u8]) -> io::Result<()> {
-        let file = self.direct.as_ref().ok_or(io::ErrorKind::Unsupported)?;
-        for (at, piece) in (at..).step_by(MOST_DIRECT).zip(blocks.chunks(MOST_DIRECT)) {
-            self.buffer.clear();
-            self.buffer.reserve(piece.len() + BLOCK);
-            let start = self.buffer.as_ptr().addr();
-            let skip = start.next_multiple_of(BLOCK) - start;
-            self.buffer.resize(skip, 0);
-            self.buffer.extend_from_slice(piece);
-            file.write_all_at(&self.buffer[skip..], at)?;
-        }
-        Ok(())
-    }
-
     /// Fills the blocks behind `end`, where the next write goes.
     fn fill_behind(&mut self, end: u64) -> io::Result<()> {
-        let until = ((end + ZEROS.len() as u64) / BLOCK as u64 * BLOCK as u64).min(self.allocated);
-        self.filled = until;
+        self.filled = ((end + ZEROS.len() as u64) / BLOCK * BLOCK).min(self.allocated);
         // The log is as good without them.
-        let _ = self.plain.write_all(&ZEROS[..until.saturating_sub(end) as usize]);
+        let _ = self.plain.write_all(&ZEROS[..self.filled.saturating_sub(end) as usize]);
         self.plain.seek(SeekFrom::Start(end)).map(drop)
     }
 }
@@ -149,10 +82,7 @@ impl LogWriter {
 impl Write for LogWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let at = self.plain.stream_position()?;
-        match bytes.len() >= LONG {
-            true => self.write_long(at, bytes)?,
-            false => self.plain.write_all(bytes)?,
-        }
+        self.plain.write_all(bytes)?;
         let end = at + bytes.len() as u64;
         // Not behind the header of a file: most files of a log with long writes would begin with zeros in vain.
         if at > 0 && bytes.len() <= SHORT && end > self.filled {
@@ -194,35 +124,33 @@ mod tests {
     use super::*;
 
     fn bytes(random: &mut StdRng) -> Vec<u8> {
-        let around = [40, SHORT, LONG, MOST_DIRECT + BLOCK][random.random_range(0..4)];
+        let around = [40, 4_000, SHORT, ZEROS.len()][random.random_range(0..4)];
         let mut bytes = vec![0; random.random_range(around / 2..around * 3 / 2)];
         random.fill_bytes(&mut bytes);
         bytes
     }
 
     #[test]
-    fn a_file_holds_what_was_written_and_zeros_behind_it_with_direct_writes_or_without() {
+    fn a_file_holds_what_was_written_and_zeros_behind_it_within_what_is_allocated() {
         let dir = tempfile::tempdir().unwrap();
-        for (seed, is_direct) in [(1, true), (2, false)] {
-            let mut random = StdRng::seed_from_u64(seed);
-            let path = dir.path().join(seed.to_string());
-            let handle = Arc::new(LogFiles.create(&path).unwrap());
-            let mut writer = LogFiles.new_writer(handle).unwrap();
-            let had_direct =
-                writer.direct.take_if(|_| !is_direct).is_none() && writer.direct.is_some();
-            let mut expected = Vec::new();
-            for _ in 0..16 {
-                let bytes = bytes(&mut random);
-                let allocated = expected.len() + bytes.len() + LONG;
-                writer.allocate(expected.len(), allocated - expected.len()).unwrap();
-                writer.write_all(&bytes).unwrap();
-                expected.extend(bytes);
-                let found = std::fs::read(&path).unwrap();
-                let (written, behind) = found.split_at(expected.len());
-                assert!(written == expected && *behind == ZEROS[..behind.len()]);
+        let (path, mut random) = (dir.path().join("log"), StdRng::seed_from_u64(1));
+        let mut writer = LogFiles.new_writer(Arc::new(LogFiles.create(&path).unwrap())).unwrap();
+        let (mut expected, mut allocated, mut fills) = (Vec::new(), 0, 0);
+        for _ in 0..60 {
+            let bytes = bytes(&mut random);
+            if allocated < expected.len() + bytes.len() {
+                writer.allocate(allocated, bytes.len() + 400_000).unwrap();
+                allocated += bytes.len() + 400_000;
             }
-            assert_eq!(writer.direct.is_some(), had_direct, "a direct write was refused");
+            writer.write_all(&bytes).unwrap();
+            expected.extend(bytes);
+            fills += usize::from(writer.filled > expected.len() as u64);
+            let found = std::fs::read(&path).unwrap();
+            let (written, behind) = found.split_at(expected.len());
+            assert!(written == expected && behind.iter().all(|byte| *byte == 0));
+            assert!(found.len() <= allocated);
         }
+        assert!(fills > 30, "blocks were ready for {fills} writes only");
     }
 
     #[test]
@@ -231,7 +159,7 @@ mod tests {
             for (key, value) in (0..).zip(kept.iter()) {
                 assert!(engine.get(1, &[key]).as_ref() == Some(value), "entry {key}");
             }
-            for _ in 0..5 {
+            for _ in 0..12 {
                 let (mut batch, value) = (LogBatch::default(), bytes(random));
                 batch.put(1, vec![kept.len() as u8], value.clone()).unwrap();
                 engine.write(&mut batch, true).unwrap();
@@ -241,7 +169,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let config = Config {
             dir: dir.path().to_str().unwrap().into(),
-            target_file_size: ReadableSize::mb(2),
+            target_file_size: ReadableSize::kb(512),
             enable_log_recycle: false,
             ..Config::default()
         };

@@ -12,6 +12,7 @@ use tracing::Instrument;
 use super::access::RequestPrincipal;
 use super::error::ApiError;
 use super::extract::FunctionPath;
+use super::lingering::serves_one_connection;
 use super::request::InvocationRequest;
 use super::state::{self, GatewayState, HandlerResult};
 use super::upload::check_pins;
@@ -64,7 +65,10 @@ pub async fn invoke(
     // Awaited here, not spawned: when the client leaves, this future is dropped and with it the
     // call.
     let invoked = pin!(gateway.handles.invoker.invoke(invoke).instrument(span));
-    let finished = run_short_call_here(invoked).await?;
+    let finished = match serves_one_connection() {
+        true => run_short_call_here(invoked).await?,
+        false => invoked.await?,
+    };
     let is_bad = fail_status && finished.result != Ok(0);
     let mut response = finish(finished)?;
     if is_bad {

@@ -27,6 +27,7 @@ mod invoke;
 mod io;
 mod jobs;
 mod join;
+mod lingering;
 mod listening;
 pub mod metrics;
 pub mod middleware;

@@ -6,25 +6,29 @@
 use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-/// Most threads: they share the node's tree of calls.
+use super::lingering::{RequestLookout, is_idle_now};
+
+/// Most threads, of which there is one for two cores: they share the node's tree of calls.
 const MOST_THREADS: usize = 8;
 
 /// The threads, which end when this is dropped.
 pub struct HttpThreads {
     threads: Vec<HttpThread>,
     control: Handle,
+    connections: AtomicU64,
 }
 
 struct HttpThread {
     runtime: Handle,
     /// Each of its connections has a clone.
-    load: Arc<()>,
+    lookout: Arc<RequestLookout>,
     _in_use: oneshot::Sender<()>,
 }
 
@@ -32,8 +36,9 @@ impl HttpThreads {
     /// Starts them, within the control runtime.
     pub fn start() -> io::Result<Self> {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let threads = (0..cores.min(MOST_THREADS)).map(|_| HttpThread::start());
-        Ok(Self { threads: threads.collect::<io::Result<_>>()?, control: Handle::current() })
+        let threads = (0..(cores / 2).clamp(1, MOST_THREADS)).map(|_| HttpThread::start());
+        let threads = threads.collect::<io::Result<_>>()?;
+        Ok(Self { threads, control: Handle::current(), connections: AtomicU64::new(0) })
     }
 
     /// Serves a connection on the thread that has fewest, but within the control runtime: that has its timers, and
@@ -44,18 +49,19 @@ impl HttpThreads {
         among: &mut JoinSet<()>,
         serve: impl FnOnce(TcpStream) -> F,
     ) -> io::Result<()> {
-        let least = self.threads.iter().min_by_key(|thread| Arc::strong_count(&thread.load));
+        let least = self.threads.iter().min_by_key(|thread| Arc::strong_count(&thread.lookout));
         let thread = least.ok_or(io::ErrorKind::NotFound)?;
         let stream = stream.into_std()?;
         let stream = {
             let _waits_there = thread.runtime.enter();
             TcpStream::from_std(stream)?
         };
-        let (control, counted) = (self.control.clone(), thread.load.clone());
+        let (control, lookout) = (self.control.clone(), thread.lookout.clone());
+        let number = self.connections.fetch_add(1, Ordering::Relaxed);
         let mut served = Box::pin(serve(stream));
         let within = poll_fn(move |cx| {
-            let _within = (control.enter(), &counted);
-            served.as_mut().poll(cx)
+            let _within = control.enter();
+            lookout.poll(number, || served.as_mut().poll(cx))
         });
         among.spawn_on(within, &thread.runtime);
         Ok(())
@@ -68,7 +74,7 @@ impl HttpThread {
         let (tell, told) = std::sync::mpsc::sync_channel(1);
         // Made on its own thread: within another runtime it could not be dropped after an error.
         std::thread::Builder::new().name("faasm-http".into()).spawn(move || {
-            match Builder::new_current_thread().enable_io().build() {
+            match Builder::new_current_thread().enable_io().on_thread_park(is_idle_now).build() {
                 Ok(runtime) => {
                     let _ = tell.send(Ok(runtime.handle().clone()));
                     let _ = runtime.block_on(unused);
@@ -77,6 +83,9 @@ impl HttpThread {
             }
         })?;
         let handle = told.recv().map_err(io::Error::other)??;
-        Ok(Self { runtime: handle, load: Arc::default(), _in_use: in_use })
+        let lookout = Arc::new(RequestLookout::default());
+        let looks = lookout.clone();
+        handle.spawn(async move { looks.run().await });
+        Ok(Self { runtime: handle, lookout, _in_use: in_use })
     }
 }

@@ -71,7 +71,9 @@ use std::sync::Arc;
 
 use tracing::Instrument;
 
-pub use carrier::{ReceiveUntil, do_not_linger, offer_woken, others_wait, run_short_call_here};
+pub use carrier::{
+    ReceiveUntil, do_not_linger, offer_woken, others_wait, run_short_call_here, short_calls_here,
+};
 pub use ending::GuestStop;
 pub use job::{
     CallControl, CallDescription, CallHost, ChainTarget, EndReason, FunctionJob, JobOutcome,

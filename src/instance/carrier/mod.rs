@@ -33,7 +33,7 @@ use lingering::IdleLookout;
 pub use lingering::ReceiveUntil;
 pub use turn::{CarriedGuests, GuestRun, do_not_linger, offer_woken, others_wait};
 use turn::{GuestQueue, WorkerTurn, runs_to_end};
-pub use visiting::run_short_call_here;
+pub use visiting::{run_short_call_here, short_calls_here};
 use waker::GuestWaker;
 
 /// How long a task goes on by itself, and how long while other guests wait for a worker.

@@ -11,6 +11,8 @@ use super::turn::{GuestQueue, GuestRun, runs_to_end};
 thread_local! {
     /// Whether this thread would run a guest that is started now.
     static INVITES: Cell<bool> = const { Cell::new(false) };
+    /// How many guests have run to their end here.
+    static ENDED: Cell<u64> = const { Cell::new(0) };
     static VISITOR: RefCell<Option<GuestVisit>> = const { RefCell::new(None) };
 }
 
@@ -63,6 +65,11 @@ pub async fn run_short_call_here<F: Future>(mut request: Pin<&mut F>) -> F::Outp
     .await
 }
 
+/// How many calls this thread has run so, to their end.
+pub fn short_calls_here() -> u64 {
+    ENDED.get()
+}
+
 /// With a waker that does nothing: a task that wakes itself has tokio wake another thread.
 fn begin<F: Future>(request: Pin<&mut F>) -> Poll<F::Output> {
     let _invitation = GuestInvitation;
@@ -70,7 +77,7 @@ fn begin<F: Future>(request: Pin<&mut F>) -> Poll<F::Output> {
     let begun = request.poll(&mut Context::from_waker(Waker::noop()));
     INVITES.set(false);
     if let Some(mut visit) = VISITOR.take() {
-        visit.guest.take_if(runs_to_end);
+        ENDED.set(ENDED.get() + u64::from(visit.guest.take_if(runs_to_end).is_some()));
     }
     begun
 }
