@@ -14,9 +14,8 @@ use tokio::runtime::Handle;
 pub type GuestRun = BoxFuture<'static, ()>;
 
 thread_local! {
-    /// The queue of the task that runs here, or ran last: all workers would write to its count.
+    /// The queue of the task that runs here.
     static QUEUE: RefCell<Option<Arc<GuestQueue>>> = const { RefCell::new(None) };
-    static HAS_TURN: Cell<bool> = const { Cell::new(false) };
     static NEXT: RefCell<Option<GuestRun>> = const { RefCell::new(None) };
     /// Whether a guest was woken or assigned here, and not offered since.
     static WOKE: Cell<bool> = const { Cell::new(false) };
@@ -75,7 +74,7 @@ impl GuestQueue {
     /// Keeps a guest for the task that runs here, if it is the only one that was started or woken.
     /// Several go where other workers find them.
     pub fn keep_here(self: &Arc<Self>, guest: GuestRun) -> Result<(), GuestRun> {
-        if here(|here| Arc::ptr_eq(here, self)) != Some(true) {
+        if !QUEUE.with_borrow(|here| here.as_ref().is_some_and(|here| Arc::ptr_eq(here, self))) {
             return Err(guest);
         }
         self.assign_next();
@@ -116,10 +115,7 @@ impl Drop for QueuePlace {
 impl WorkerTurn {
     /// It begins, with the guest that is to run next.
     pub fn begin(queue: &Arc<GuestQueue>, next: Option<GuestRun>) -> Self {
-        HAS_TURN.set(true);
-        if here(|last| Arc::ptr_eq(last, queue)) != Some(true) {
-            QUEUE.set(Some(queue.clone()));
-        }
+        QUEUE.set(Some(queue.clone()));
         NEXT.set(next);
         WOKE.set(false);
         SLEEPS.set(false);
@@ -150,8 +146,9 @@ impl WorkerTurn {
 
 impl Drop for WorkerTurn {
     fn drop(&mut self) {
-        here(GuestQueue::assign_next);
-        HAS_TURN.set(false);
+        if let Some(queue) = QUEUE.take() {
+            queue.assign_next();
+        }
     }
 }
 
@@ -164,7 +161,7 @@ pub fn runs_to_end(guest: &mut GuestRun) -> bool {
 }
 
 fn here<T>(with: impl FnOnce(&Arc<GuestQueue>) -> T) -> Option<T> {
-    HAS_TURN.get().then(|| QUEUE.with_borrow(|queue| queue.as_ref().map(with)))?
+    QUEUE.with_borrow(|queue| queue.as_ref().map(with))
 }
 
 /// The guest here goes on: those that it has started or woken are offered to idle workers.
