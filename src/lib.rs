@@ -20,7 +20,6 @@ pub mod handles;
 pub mod id;
 pub mod instance;
 pub mod jobs;
-pub mod log_files;
 pub mod monitor;
 pub mod mpi;
 pub mod net;

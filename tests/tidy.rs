@@ -28,7 +28,6 @@ const BASE: &[&str] = &[
     "errno",
     "id",
     "ranges",
-    "log_files",
     "rendezvous",
     "telemetry",
 ];
@@ -42,7 +41,6 @@ const EDGES: &[(&str, &[&str])] = &[
     ("backoff", &[]),
     ("budget", &[]),
     ("ranges", &[]),
-    ("log_files", &[]),
     ("rendezvous", &["id"]),
     ("config", &["id", "errno"]),
     ("actor", &["id", "errno"]),

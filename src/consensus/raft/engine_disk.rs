@@ -6,14 +6,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
 use raft::eraftpb::{Entry, HardState};
-use raft_engine::{Command, Config, LogBatch, MessageExt, ReadableSize};
+use raft_engine::{Command, Config, Engine, LogBatch, MessageExt, ReadableSize};
 
 use super::disk_thread::BlockingStore;
 use super::log::{DiskError, DiskWrite, LoadedLog, LogPosition};
 use super::snapshot_file;
 use crate::consensus::confirmed::{Beside, Confirmed};
 use crate::id::NodeId;
-use crate::log_files::{self, LogEngine};
 
 /// The only group in the engine.
 const GROUP: u64 = 1;
@@ -44,7 +43,7 @@ impl MessageExt for LogEntries {
 
 /// The log on this node's disk.
 pub struct EngineDisk {
-    engine: LogEngine,
+    engine: Engine,
     dir: PathBuf,
     birth: u64,
     witnessed: BTreeMap<NodeId, u64>,
@@ -64,9 +63,10 @@ impl EngineDisk {
             target_file_size: FILE_SIZE,
             purge_threshold: PURGE_SIZE,
             recovery_threads: 1,
+            enable_log_recycle: false,
             ..Config::default()
         };
-        let engine = log_files::open(config).map_err(|error| opening(&path, error))?;
+        let engine = Engine::open(config).map_err(|error| opening(&path, error))?;
         let (beside, before) = Beside::open(&dir.join("confirmed"))
             .map_err(|error| DiskError::of("opening the note beside it", &error))?;
         let (birth, witnessed, now) = (rand::random(), BTreeMap::new(), Confirmed::default());

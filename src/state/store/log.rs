@@ -12,7 +12,7 @@ use raft_engine::{Command, Config, LogBatch, MessageExt, ReadableSize};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::StoreError;
-use crate::log_files::{self, LogEngine};
+use super::log_files::{self, LogEngine};
 use crate::wire;
 use crate::wire::shards::ShardId;
 

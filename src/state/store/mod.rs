@@ -30,6 +30,7 @@ mod error;
 mod files;
 mod import;
 mod log;
+mod log_files;
 mod meta;
 mod nearby;
 mod open;

@@ -160,7 +160,9 @@ async fn what_is_on_the_disk_is_not_used_when_it_is_ahead_deleted_or_of_another_
 async fn a_pull_goes_on_where_answers_broke_off() {
     let fixture = PullFixture::new();
     *fixture.view.stored.lock() = None;
-    fixture.view.breaks.store(2, Ordering::SeqCst);
-    let sent = fixture.first_pull().await.unwrap();
-    assert!(sent > LEN as u64, "nothing broke off");
+    for breaks in 1..=2 {
+        fixture.view.breaks.store(breaks, Ordering::SeqCst);
+        let sent = fixture.first_pull().await.unwrap();
+        assert!(sent > LEN as u64, "nothing broke off");
+    }
 }

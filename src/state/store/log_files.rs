@@ -1,4 +1,4 @@
-//! The files under the logs of Raft and of the state. They hold the same bytes as those that raft-engine writes by
+//! The files under the log. They hold the same bytes as those that raft-engine writes by
 //! itself, and are cheaper to sync: short writes go into blocks that were filled with zeros before. In blocks that are
 //! only allocated, each sync would have to write that they are in use as well.
 
