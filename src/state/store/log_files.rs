@@ -1,13 +1,20 @@
-//! The files under the log. They hold the same bytes as those that raft-engine writes by
-//! itself, and are cheaper to sync: short writes go into blocks that were filled with zeros before. In blocks that are
-//! only allocated, each sync would have to write that they are in use as well.
+//! The files under the log. They hold the same bytes as those that raft-engine writes by itself, and are cheaper
+//! to write:
+//!
+//! - Short writes go into blocks that were filled with zeros before. In blocks that are only allocated, each sync would
+//!   have to write that they are in use as well.
+//! - What was written leaves the page cache, and the next write takes those pages. The log is hardly ever read, and a
+//!   virtual machine may have to ask its host for each page that it has not used lately.
 
+use std::fs::File;
 use std::io::{self, Seek, SeekFrom, Write};
-use std::path::Path;
+use std::num::NonZeroU64;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use raft_engine::env::{DefaultFileSystem, FileSystem, Permission, WriteExt};
+use raft_engine::env::{DefaultFileSystem, FileSystem, Handle, Permission, WriteExt};
 use raft_engine::{Config, Engine};
+use rustix::fs::{Advice, fadvise};
 
 /// A block of the file system, in bytes.
 const BLOCK: u64 = 4 << 10;
@@ -31,25 +38,49 @@ pub fn open(config: Config) -> raft_engine::Result<LogEngine> {
 /// The files.
 pub struct LogFiles;
 
+/// One of them.
+pub struct LogFile {
+    plain: Arc<PlainHandle>,
+    path: PathBuf,
+}
+
 /// Appends to one.
 pub struct LogWriter {
     plain: PlainWriter,
+    /// The same file: the engine does not lend its descriptor.
+    file: Option<File>,
     /// Up to where blocks are allocated, and up to where they were written.
     allocated: u64,
     filled: u64,
 }
 
+impl Handle for LogFile {
+    fn truncate(&self, offset: usize) -> io::Result<()> {
+        self.plain.truncate(offset)
+    }
+
+    fn file_size(&self) -> io::Result<usize> {
+        self.plain.file_size()
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.plain.sync()
+    }
+}
+
 impl FileSystem for LogFiles {
-    type Handle = PlainHandle;
+    type Handle = LogFile;
     type Reader = <DefaultFileSystem as FileSystem>::Reader;
     type Writer = LogWriter;
 
-    fn create<P: AsRef<Path>>(&self, path: P) -> io::Result<PlainHandle> {
-        DefaultFileSystem.create(path)
+    fn create<P: AsRef<Path>>(&self, path: P) -> io::Result<LogFile> {
+        let plain = Arc::new(DefaultFileSystem.create(&path)?);
+        Ok(LogFile { plain, path: path.as_ref().to_owned() })
     }
 
-    fn open<P: AsRef<Path>>(&self, path: P, permission: Permission) -> io::Result<PlainHandle> {
-        DefaultFileSystem.open(path, permission)
+    fn open<P: AsRef<Path>>(&self, path: P, permission: Permission) -> io::Result<LogFile> {
+        let plain = Arc::new(DefaultFileSystem.open(&path, permission)?);
+        Ok(LogFile { plain, path: path.as_ref().to_owned() })
     }
 
     fn delete<P: AsRef<Path>>(&self, path: P) -> io::Result<()> {
@@ -60,16 +91,24 @@ impl FileSystem for LogFiles {
         DefaultFileSystem.rename(from, to)
     }
 
-    fn new_reader(&self, handle: Arc<PlainHandle>) -> io::Result<Self::Reader> {
-        DefaultFileSystem.new_reader(handle)
+    fn new_reader(&self, handle: Arc<LogFile>) -> io::Result<Self::Reader> {
+        DefaultFileSystem.new_reader(handle.plain.clone())
     }
 
-    fn new_writer(&self, handle: Arc<PlainHandle>) -> io::Result<LogWriter> {
-        Ok(LogWriter { plain: DefaultFileSystem.new_writer(handle)?, allocated: 0, filled: 0 })
+    fn new_writer(&self, handle: Arc<LogFile>) -> io::Result<LogWriter> {
+        let plain = DefaultFileSystem.new_writer(handle.plain.clone())?;
+        Ok(LogWriter { plain, file: File::open(&handle.path).ok(), allocated: 0, filled: 0 })
     }
 }
 
 impl LogWriter {
+    /// Lets the kernel take the cached pages before `end`. It keeps those that are not on the disk yet.
+    fn uncache(&self, end: u64) {
+        if let (Some(file), len @ Some(_)) = (&self.file, NonZeroU64::new(end / BLOCK * BLOCK)) {
+            let _ = fadvise(file, 0, len, Advice::DontNeed);
+        }
+    }
+
     /// Fills the blocks behind `end`, where the next write goes.
     fn fill_behind(&mut self, end: u64) -> io::Result<()> {
         self.filled = ((end + ZEROS.len() as u64) / BLOCK * BLOCK).min(self.allocated);
@@ -82,10 +121,14 @@ impl LogWriter {
 impl Write for LogWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let at = self.plain.stream_position()?;
-        self.plain.write_all(bytes)?;
         let end = at + bytes.len() as u64;
+        let needs_pages = end > self.filled;
+        if needs_pages {
+            self.uncache(at);
+        }
+        self.plain.write_all(bytes)?;
         // Not behind the header of a file: most files of a log with long writes would begin with zeros in vain.
-        if at > 0 && bytes.len() <= SHORT && end > self.filled {
+        if at > 0 && bytes.len() <= SHORT && needs_pages {
             self.fill_behind(end)?;
         }
         Ok(bytes.len())
@@ -93,6 +136,14 @@ impl Write for LogWriter {
 
     fn flush(&mut self) -> io::Result<()> {
         self.plain.flush()
+    }
+}
+
+impl Drop for LogWriter {
+    fn drop(&mut self) {
+        if let Ok(end) = self.plain.stream_position() {
+            self.uncache(end);
+        }
     }
 }
 
@@ -151,6 +202,33 @@ mod tests {
             assert!(found.len() <= allocated);
         }
         assert!(fills > 30, "blocks were ready for {fills} writes only");
+    }
+
+    /// Bytes that come from the disk when a file is read.
+    fn uncached(path: &Path) -> Option<usize> {
+        let so_far = || {
+            let all = std::fs::read_to_string("/proc/thread-self/io").ok()?;
+            all.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse::<usize>().ok())
+        };
+        let before = so_far()?;
+        std::fs::read(path).unwrap();
+        Some(so_far()? - before)
+    }
+
+    #[test]
+    fn what_is_on_the_disk_leaves_the_page_cache_with_the_next_long_write() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("log");
+        let file = Arc::new(LogFiles.create(&path).unwrap());
+        let mut writer = LogFiles.new_writer(file.clone()).unwrap();
+        for _ in 0..16 {
+            writer.write_all(&ZEROS).unwrap();
+            file.sync().unwrap();
+        }
+        let left = uncached(&path);
+        // As much as can leave here: nothing, where files are in memory.
+        fadvise(File::open(&path).unwrap(), 0, None, Advice::DontNeed).unwrap();
+        assert!(left >= uncached(&path).map(|all| all / 2), "{left:?} bytes have left");
     }
 
     #[test]

@@ -9,8 +9,9 @@ use super::log::{RecordPoint, ShardNote, ShardRecord};
 use crate::state::values::{ApplyFault, ShardValues, StoredValue};
 use crate::wire::shards::{ShardId, StateKey};
 
-/// Most bytes of records that are kept in memory until they are applied.
-const MAX_TAIL: usize = 4 << 20;
+/// Most bytes of records that are kept in memory until they are applied: more than can be under way to a copy
+/// and wait for their commit, as the others are read from the disk.
+const MAX_TAIL: usize = 8 << 20;
 
 /// How long a list of chunks is kept for the copy that asks for it, in milliseconds.
 pub const EXPORT_MS: u64 = 30_000;
