@@ -2,6 +2,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt;
 
 use super::*;
 use crate::config::{ClusterConfig, ConsensusOptions, NetOptions, NodeAddress, StateOptions};
@@ -13,10 +14,12 @@ use crate::state::global::{Destination, StateError};
 use crate::state::{State, StateSetup};
 use crate::wire::members::MemberCommand;
 use crate::wire::shards::StateKey;
-use crate::wire::state::{ListValues, ValueOp, WriteOp};
+use crate::wire::state::{CHUNK, ListValues, ValueOp, WriteOp};
 
 /// Longer than any wait that ends well.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// Bytes of a write that an owner does not send back to its writer.
+const LONG: usize = 32 << 10;
 
 /// A node without functions and a gateway.
 struct TestNode {
@@ -204,4 +207,38 @@ async fn copies_of_a_node_whose_owner_panics_go_on_with_those_of_the_others() {
     }
     assert!(nodes.all.iter().all(|node| node.state.failure().is_none()));
     Arc::into_inner(nodes).unwrap().stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_copies_hold_the_same_after_long_writes_of_which_some_were_given_up_under_way() {
+    let nodes = TestNodes::start(3).await;
+    nodes.all[0].append("log", &[0; LONG], PATIENCE).await.unwrap();
+    let mut acknowledged = vec![0];
+    for (turn, node) in (1..=12).step_by(2).zip(nodes.all.iter().cycle()) {
+        // It is sent by its first poll.
+        let _ = node.append("log", &[turn; LONG], PATIENCE).now_or_never();
+        node.append("log", &[turn + 1; LONG], PATIENCE).await.unwrap();
+        acknowledged.push(turn + 1);
+    }
+    let all = nodes.all[0].appended("log").await;
+    assert!(all.chunks(LONG).all(|write| write == [write[0]; LONG]));
+    let (kept, given_up): (Vec<u8>, Vec<u8>) =
+        all.iter().step_by(LONG).partition(|it| *it % 2 == 0);
+    assert_eq!(kept, acknowledged);
+    assert!(given_up.len() > 2, "of those given up, only {given_up:?} arrived");
+    let (key, until) = (to("log", PATIENCE).key, Instant::now() + PATIENCE);
+    for node in &nodes.all {
+        let store = node.state.owners().store().unwrap();
+        let mut bytes = vec![0; all.len()];
+        let mut read = || {
+            let (version, _) = store.stored_version(&key).filter(|it| it.1 == all.len() as u64)?;
+            store.read_stored((&key, version), 0..all.len() as u64 / CHUNK, &mut bytes)
+        };
+        while read().is_none() {
+            assert!(Instant::now() < until, "a copy stays behind");
+            tokio::time::sleep(LOOK).await;
+        }
+        assert!(bytes == all);
+    }
+    nodes.stop().await;
 }

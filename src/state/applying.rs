@@ -65,7 +65,24 @@ impl ShardDriver {
             applying.through = applying.through.max(through);
             return;
         }
-        self.apply_turn(shard, PendingApplies { through, ..PendingApplies::default() }, now);
+        let applying = PendingApplies { through, ..PendingApplies::default() };
+        if self.table.get(shard).is_none_or(|entry| entry.owner == self.me) {
+            return self.apply_turn(shard, applying, now);
+        }
+        // Its owner waits for the acknowledgement, and nobody for this.
+        self.applying.insert(shard, applying);
+        self.apply_after_acks.push(shard);
+    }
+
+    /// Gives the copies that follow their first turn. Returns whether there were any.
+    pub(super) fn apply_followed(&mut self, now: Instant) -> bool {
+        let shards = std::mem::take(&mut self.apply_after_acks);
+        for shard in &shards {
+            if let Some(applying) = self.applying.remove(shard) {
+                self.apply_turn(*shard, applying, now);
+            }
+        }
+        !shards.is_empty()
     }
 
     /// Continues with the next of the copies that have something to apply.

@@ -249,6 +249,7 @@ impl GlobalTier for StateClient {
             let _room = room.ok().flatten().ok_or_else(full)?;
             let number = self.number(shard, to.deadline).await?;
             let id = number.id();
+            let _kept = self.owners.own_writes().keep(shard, id, &body);
             let write = match write {
                 WriteOp::Stage { push: 0, extents } => WriteOp::Stage { push: id.number, extents },
                 write => write,

@@ -18,6 +18,7 @@ use super::copy::{PastReigns, ShardCopy};
 use super::listing::ValuePage;
 use super::metrics::StateGauges;
 use super::outbound::Outbound;
+use super::own_writes::{OmittedWrites, OwnWrites};
 use super::pending_ops::{AnswerTarget, OwnerOp};
 use super::promises::VersionPromises;
 use super::quota::UserUsage;
@@ -117,6 +118,7 @@ pub struct DriverShared {
     pub(super) reigns: PastReigns,
     /// That of the driver, while it runs.
     store: Mutex<Weak<ShardStore>>,
+    own_writes: OwnWrites,
 }
 
 impl DriverShared {
@@ -133,6 +135,7 @@ impl DriverShared {
             failure,
             reigns,
             store: Mutex::default(),
+            own_writes: OwnWrites::default(),
         })
     }
 
@@ -257,6 +260,11 @@ impl OwnedShards {
         self.shared.store.lock().upgrade()
     }
 
+    /// What this node writes to the shards of others.
+    pub fn own_writes(&self) -> &OwnWrites {
+        &self.shared.own_writes
+    }
+
     /// In how many shards this node serves.
     pub fn served(&self) -> usize {
         (0..SHARDS).filter(|shard| self.shared.serving(ShardId(*shard)) > 0).count()
@@ -309,10 +317,13 @@ pub struct ShardDriver {
     /// Copies that have something to apply, and whose turn is next.
     pub(super) applying: BTreeMap<ShardId, PendingApplies>,
     pub(super) apply_next: ShardId,
+    /// Those of them that follow, and begin once they have acknowledged what they logged.
+    pub(super) apply_after_acks: Vec<ShardId>,
     /// Copies that start again, are made whole or are needed no more.
     pub(super) renewal: ReplicaRebuild,
     /// Messages that are sent at the end of this round.
     pub(super) post: Outbound,
+    pub(super) omitted: OmittedWrites,
     /// Until then other inputs are left to gather.
     pub(super) gather: Instant,
     /// Why no copy is in use any more, if so.
@@ -349,8 +360,10 @@ impl ShardDriver {
             synced: Vec::new(),
             applying: BTreeMap::new(),
             apply_next: ShardId(0),
+            apply_after_acks: Vec::new(),
             renewal: ReplicaRebuild::default(),
             post: Outbound::default(),
+            omitted: OmittedWrites::default(),
             gather: now,
             failed: None,
             began: now,
@@ -390,6 +403,7 @@ impl ShardDriver {
             }
             self.go_on(now);
             more = self.settle(now);
+            more |= self.apply_followed(now);
         }
         self.shared.serve_none();
         // So the next start has little to apply.
@@ -428,7 +442,8 @@ impl ShardDriver {
             }
             ShardInput::Elsewhere(node, used) => self.used_elsewhere(node, used, now),
             ShardInput::Messages(from, all, _) => {
-                for (message, body) in all {
+                for (mut message, body) in all {
+                    let body = self.shared.own_writes.restore(&mut message, body);
                     self.tell(message.shard, ReplicaEvent::Message { from, message, body }, now);
                 }
             }

@@ -134,6 +134,8 @@ impl ShardDriver {
             }
             ReplicaEffect::Apply { through } => self.apply(shard, through, now),
             ReplicaEffect::Send { to, message, body } => {
+                let counts = self.table.get(shard).is_some_and(|entry| entry.in_sync.contains(&to));
+                let body = if counts { self.omitted.omit(to, &message, body) } else { body };
                 self.post.put(to, message, body);
             }
             ReplicaEffect::Read { to, round, from, bytes } => {

@@ -32,6 +32,7 @@ pub mod local;
 pub mod metrics;
 mod outbound;
 pub mod overview;
+mod own_writes;
 mod owner_ops;
 mod pending_ops;
 mod promises;

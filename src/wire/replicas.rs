@@ -133,7 +133,8 @@ pub enum ReplicaMessageKind {
     /// The new owner asks for records that it lacks. Answered by [`ReplicaMessageKind::Tail`].
     Fetch(HeldLog),
     /// Records behind `prev`, whose bytes are the body. Answered by [`ReplicaMessageKind::Ack`]
-    /// when they are durable, or [`ReplicaMessageKind::Behind`].
+    /// when they are durable, or [`ReplicaMessageKind::Behind`]. If the last record is of a write of
+    /// the receiving node, the body may end before the bytes of that write.
     Append {
         prev: LogPoint,
         records: Vec<RecordHead>,

@@ -1,0 +1,200 @@
+//! A node that keeps a copy of the shard that it writes to is not sent its own bytes back. The owner
+//! leaves them out of the record, and the writer puts them in again. On three nodes that saves one of a
+//! push's three transfers.
+//!
+//! The copies know nothing of this: they see the whole record, or that a message was lost.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::values::ShardChangeRecord;
+use crate::id::NodeId;
+use crate::wire::replicas::{LogPoint, RecordHead, ReplicaMessage, ReplicaMessageKind};
+use crate::wire::shards::ShardId;
+use crate::wire::state::WriteId;
+
+/// Fewest bytes that are left out. Fewer travel in a packet or two, together with other records.
+const LONG: usize = 16 << 10;
+
+/// The bytes of this node's long writes that are not answered yet.
+#[derive(Default)]
+pub struct OwnWrites(Mutex<HashMap<(ShardId, WriteId), Bytes>>);
+
+/// The bytes of one write are kept until this is dropped.
+pub struct OwnWrite<'a>(&'a OwnWrites, (ShardId, WriteId));
+
+/// What an owner has left out: of each shard, the last such record for each node.
+#[derive(Default)]
+pub struct OmittedWrites(HashMap<(ShardId, NodeId), LogPoint>);
+
+impl OwnWrites {
+    /// Keeps the bytes of a write, if an owner may leave them out.
+    pub fn keep(&self, shard: ShardId, id: WriteId, bytes: &Bytes) -> Option<OwnWrite<'_>> {
+        (bytes.len() >= LONG).then(|| {
+            self.0.lock().insert((shard, id), bytes.clone());
+            OwnWrite(self, (shard, id))
+        })
+    }
+
+    /// The body of a message with what the owner left out. If the writer has given up meanwhile, the
+    /// message only says where the owner's log ends, so that the copy asks for the records at once.
+    pub fn restore(&self, message: &mut ReplicaMessage, body: Bytes) -> Bytes {
+        let ReplicaMessageKind::Append { prev, records, .. } = &mut message.what else {
+            return body;
+        };
+        let Some(last) = LastRecord::of(*prev, records).filter(|last| last.end > body.len()) else {
+            return body;
+        };
+        let kept = last.write(&body).and_then(|(id, _)| {
+            let kept = self.0.lock().get(&(message.shard, id)).cloned();
+            kept.filter(|kept| body.len() + kept.len() == last.end)
+        });
+        let Some(kept) = kept else {
+            (*prev, *records) = (last.point, Vec::new());
+            return Bytes::new();
+        };
+        [body, kept].concat().into()
+    }
+}
+
+impl Drop for OwnWrite<'_> {
+    fn drop(&mut self) {
+        let _bytes = self.0.0.lock().remove(&self.1);
+    }
+}
+
+impl OmittedWrites {
+    /// The body of a message to a member of the in-sync set, without the bytes of its last record if that
+    /// node wrote them and still waits for the answer. A record that is sent again is whole.
+    pub fn omit(&mut self, to: NodeId, message: &ReplicaMessage, body: Bytes) -> Bytes {
+        let ReplicaMessageKind::Append { prev, records, commit, .. } = &message.what else {
+            return body;
+        };
+        let last = LastRecord::of(*prev, records)
+            .filter(|last| last.end - last.start > LONG && last.point.seq > *commit);
+        let Some((last, (id, len))) = last.and_then(|last| Some((last, last.write(&body)?))) else {
+            return body;
+        };
+        let omitted = self.0.entry((message.shard, to)).or_default();
+        if id.session.node != to || len < LONG || last.point <= *omitted {
+            return body;
+        }
+        *omitted = last.point;
+        body.slice(..body.len() - len)
+    }
+}
+
+/// The last record of a message, and where it lies in the whole body.
+#[derive(Clone, Copy)]
+struct LastRecord {
+    point: LogPoint,
+    start: usize,
+    end: usize,
+}
+
+impl LastRecord {
+    fn of(prev: LogPoint, records: &[RecordHead]) -> Option<Self> {
+        let (last, before) = records.split_last()?;
+        let start = before.iter().map(|record| record.len as usize).sum();
+        let point = LogPoint { term: last.term, seq: prev.seq.checked_add(records.len() as u64)? };
+        Some(Self { point, start, end: start + last.len as usize })
+    }
+
+    /// The write that it is of, and how many of that one's bytes the body has.
+    fn write(&self, body: &Bytes) -> Option<(WriteId, usize)> {
+        let record = body.slice_ref(body.get(self.start..)?);
+        match ShardChangeRecord::decode(&record).ok()? {
+            (ShardChangeRecord::Write { id, .. }, bytes) => Some((id, bytes.len())),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::Incarnation;
+    use crate::state::values::WriteEffect;
+    use crate::wire::consensus::SessionId;
+    use crate::wire::replicas::ReplicaTerm;
+    use crate::wire::shards::StateKey;
+    use crate::wire::state::ValueVersion;
+
+    const WRITER: NodeId = NodeId(2);
+    const SHARD: ShardId = ShardId(5);
+    const TERM: ReplicaTerm = ReplicaTerm(7);
+
+    fn id(number: u64) -> WriteId {
+        let session = SessionId { node: WRITER, incarnation: Incarnation(1), opened: 3 };
+        WriteId { session, number, settled: 0 }
+    }
+
+    fn message(prev: u64, commit: u64, lens: &[usize]) -> ReplicaMessage {
+        let records = lens.iter().map(|len| RecordHead { term: TERM, len: *len as u32 }).collect();
+        let prev = LogPoint { term: TERM, seq: prev };
+        let what = ReplicaMessageKind::Append { prev, records, commit, keep: 0 };
+        ReplicaMessage { shard: SHARD, term: TERM, round: 1, what }
+    }
+
+    /// Record 11, and as record 12 the first write of the writer.
+    fn append(bytes: &[u8], commit: u64) -> (ReplicaMessage, Bytes) {
+        let write = ShardChangeRecord::Write {
+            id: id(1),
+            key: StateKey { user: "alice".into(), key: "k".into() },
+            token: None,
+            version: ValueVersion { generation: 1, seq: 12 },
+            does: WriteEffect::Stage { push: 1, at: 0, extents: Vec::new() },
+        };
+        let records = [Bytes::from_static(b"before"), write.encode(bytes)];
+        (message(10, commit, &records.each_ref().map(Bytes::len)), records.concat().into())
+    }
+
+    fn long() -> Bytes {
+        (0..LONG).map(|at| (at % 251) as u8).collect()
+    }
+
+    #[test]
+    fn a_writer_gets_its_record_whole_without_being_sent_its_bytes() {
+        let (own, (sent, whole)) = (OwnWrites::default(), append(&long(), 10));
+        let kept = own.keep(SHARD, id(1), &long());
+        let body = OmittedWrites::default().omit(WRITER, &sent, whole.clone());
+        assert_eq!(body.len(), whole.len() - LONG);
+        for body in [body, whole.clone()] {
+            let mut arrived = sent.clone();
+            assert_eq!((own.restore(&mut arrived, body), &arrived), (whole.clone(), &sent));
+        }
+        drop(kept);
+        assert!(own.0.lock().is_empty());
+    }
+
+    #[test]
+    fn bytes_go_to_other_nodes_and_when_they_are_few_committed_or_sent_again() {
+        let mut omitted = OmittedWrites::default();
+        let mut is_whole = |to, bytes: &[u8], commit| {
+            let (message, body) = append(bytes, commit);
+            omitted.omit(to, &message, body.clone()) == body
+        };
+        assert!(is_whole(NodeId(3), &long(), 10));
+        assert!(is_whole(WRITER, &long()[1..], 10));
+        assert!(is_whole(WRITER, &long(), 12));
+        assert!(!is_whole(WRITER, &long(), 10));
+        assert!(is_whole(WRITER, &long(), 10));
+    }
+
+    #[test]
+    fn without_the_very_bytes_a_copy_only_hears_where_the_log_ends() {
+        let (own, (sent, whole)) = (OwnWrites::default(), append(&long(), 10));
+        let _others = [
+            own.keep(SHARD, id(2), &long()),
+            own.keep(ShardId(6), id(1), &long()),
+            own.keep(SHARD, id(1), &vec![0; LONG + 1].into()),
+        ];
+        for len in 0..=whole.len() - LONG {
+            let mut arrived = sent.clone();
+            let body = own.restore(&mut arrived, whole.slice(..len));
+            assert_eq!((arrived, body), (message(12, 10, &[]), Bytes::new()), "{len} bytes");
+        }
+    }
+}
