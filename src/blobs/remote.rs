@@ -1,25 +1,40 @@
 //! What the blob store asks of other nodes: over [`Net`], or over an in-process fabric in tests.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::watch;
 
 use super::transfer_error::TransferError;
 use crate::id::{BlobHash, NodeId};
-use crate::net::{BulkStream, Net, PeerTable, ServiceId};
+use crate::net::{BulkSender, BulkStream, Net, PeerTable, ServiceId};
 use crate::wire::blobs::{BlobBulk, HaveBlobs, LackingBlobs};
 use crate::wire::decode;
 
 /// Bytes both ways. Dropping it ends it.
 pub struct RemoteStream {
     /// To the other node.
-    pub send: Box<dyn AsyncWrite + Send + Unpin>,
+    pub send: Box<dyn BlobSink>,
     /// From the other node.
     pub recv: Box<dyn AsyncRead + Send + Unpin>,
+}
+
+/// The sending half of a stream.
+pub trait BlobSink: AsyncWrite + Send + Unpin {
+    /// Writes bytes that it may keep instead of copying them.
+    fn write_shared(&mut self, bytes: Bytes) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(async move { self.write_all(&bytes).await })
+    }
+}
+
+impl BlobSink for BulkSender {
+    fn write_shared(&mut self, bytes: Bytes) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(async move { Ok(self.write_chunk(bytes).await?) })
+    }
 }
 
 impl From<BulkStream> for RemoteStream {

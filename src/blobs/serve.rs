@@ -122,7 +122,7 @@ impl BlobServerInner {
                         BulkReply::Go => {}
                         reply => return Err(unexpected(&reply)),
                     }
-                    transfer::send_blob(&mut stream.send, &bytes).await
+                    transfer::send_blob(&mut *stream.send, &bytes).await
                 }
                 Ok(None) => send_reply(&mut stream.send, &BulkReply::NotFound).await,
                 Err(e) => send_reply(&mut stream.send, &BulkReply::refused(e.to_string())).await,

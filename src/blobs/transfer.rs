@@ -6,7 +6,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::remote::RemoteBlobs;
+use super::remote::{BlobSink, RemoteBlobs};
 use super::transfer_error::TransferError;
 use super::{MAX_BLOB, metrics};
 use crate::id::{BlobHash, NodeId};
@@ -110,7 +110,7 @@ pub async fn offer(
             BulkReply::Full(why) => return Err(TransferError::Full(why)),
             reply => return Err(unexpected(&reply)),
         }
-        let sent = send_blob(&mut stream.send, bytes).await;
+        let sent = send_blob(&mut *stream.send, bytes).await;
         // A node that refuses stops reading, and says why: that is worth more than the write's
         // error.
         match (receive_reply(&mut stream.recv).await, sent) {
@@ -125,12 +125,9 @@ pub async fn offer(
 }
 
 /// Writes a blob's bytes, and ends the stream's direction.
-pub async fn send_blob<W>(to: &mut W, bytes: &Bytes) -> Result<(), TransferError>
-where
-    W: AsyncWrite + Unpin + ?Sized,
-{
+pub async fn send_blob(to: &mut dyn BlobSink, bytes: &Bytes) -> Result<(), TransferError> {
     for chunk in bytes.chunks(CHUNK) {
-        to.write_all(chunk).await?;
+        to.write_shared(bytes.slice_ref(chunk)).await?;
         ::metrics::counter!(metrics::SENT_BYTES).increment(chunk.len() as u64);
     }
     Ok(to.shutdown().await?)

@@ -220,10 +220,13 @@ impl Drop for Replier {
     }
 }
 
+/// The sending half of a [`BulkStream`].
+pub type BulkSender = quinn::SendStream;
+
 /// A bulk stream: bytes both ways beside the ordered streams, with flow control.
 pub struct BulkStream {
     /// To the peer.
-    pub send: quinn::SendStream,
+    pub send: BulkSender,
     /// From the peer.
     pub recv: quinn::RecvStream,
 }

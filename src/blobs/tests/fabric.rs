@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use tokio::sync::watch;
 
 use crate::blobs::members::BlobMembers;
-use crate::blobs::remote::{RemoteBlobs, RemoteStream};
+use crate::blobs::remote::{BlobSink, RemoteBlobs, RemoteStream};
 use crate::blobs::serve::BlobServer;
 use crate::blobs::store::BlobStore;
 use crate::blobs::transfer_error::TransferError;
@@ -111,6 +111,8 @@ fn status(id: NodeId, link: Option<u64>) -> PeerStatus {
     let up = link.map(|link| Peer { node: id, incarnation: Incarnation(1), link });
     PeerStatus { up, since: Instant::now(), rtt: None, last_error: None }
 }
+
+impl BlobSink for tokio::io::DuplexStream {}
 
 /// Two ends of one stream.
 pub fn pipe() -> (RemoteStream, RemoteStream) {
