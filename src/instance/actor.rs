@@ -3,8 +3,10 @@
 //! | child | on failure | on shutdown |
 //! |---|---|---|
 //! | `InstanceSupervisor` | the guests go on; failed actors are not replaced | stopped with the runtime |
-//! | `InstanceActor`, one per live instance and some idle | its call ends with `FAASM_EFAILED`; the `InstanceSupervisor` adds a fresh idle one | dropped with the runtime; its call ends with `FAASM_EFAILED` |
+//! | `InstanceActor`, one per live instance up to [`MOST_ACTORS`], and idle ones | its call ends with `FAASM_EFAILED`; the `InstanceSupervisor` adds a fresh idle one | dropped with the runtime; its call ends with `FAASM_EFAILED` |
+//! | a plain task for each further instance | its call ends with `FAASM_EFAILED` | the same |
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use crossbeam_queue::ArrayQueue;
@@ -13,12 +15,14 @@ use tokio::runtime::Handle;
 
 use super::carrier::{CarriedGuests, GuestCarriers};
 
-/// Idle actors kept; each takes some 3 KiB, and a new one 7 µs.
-const IDLE: usize = 1_024;
+/// Most actors. A new one takes 7 µs and 9 KiB, which is worth it if it runs many calls. Where more calls are alive,
+/// nearly all of them wait, and it would be a sixth of their memory.
+const MOST_ACTORS: usize = 1_024;
 
 /// The actors that run instances: idle ones wait here for the next call.
 pub struct InstanceActors {
     idle: ArrayQueue<ActorRef<CarriedGuests>>,
+    hired: AtomicUsize,
     /// How they run their guests.
     pub carriers: Arc<GuestCarriers>,
     guest: Handle,
@@ -36,7 +40,8 @@ impl InstanceActors {
                 }
             };
             Self {
-                idle: ArrayQueue::new(IDLE),
+                idle: ArrayQueue::new(MOST_ACTORS),
+                hired: AtomicUsize::new(0),
                 carriers: GuestCarriers::new(guest.clone(), Box::new(assign)),
                 guest,
                 supervisor: std::sync::OnceLock::new(),
@@ -53,7 +58,7 @@ impl InstanceActors {
         Ok(crew.clone())
     }
 
-    /// Hands guests to an idle actor, or to a new one.
+    /// Hands guests to an idle actor, to a new one, or to a task.
     fn assign(self: &Arc<Self>, mut task: CarriedGuests) {
         while let Some(actor) = self.idle.pop() {
             match actor.cast(task) {
@@ -64,7 +69,11 @@ impl InstanceActors {
                 Err(_) => return,
             }
         }
-        if let Some(actor) = self.hire() {
+        let one_more = |hired| (hired < MOST_ACTORS).then_some(hired + 1);
+        if self.hired.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_err() {
+            let carriers = self.carriers.clone();
+            self.guest.spawn(async move { carriers.carry(task).await });
+        } else if let Some(actor) = self.hire() {
             // If it fails the task is dropped, which tells its caller.
             let _ = actor.cast(task);
         }
@@ -113,9 +122,8 @@ impl Actor for InstanceActor {
         (): &mut (),
     ) -> Result<(), ActorProcessingErr> {
         self.crew.carriers.carry(task).await;
-        if self.crew.idle.push(myself.clone()).is_err() {
-            myself.stop(None);
-        }
+        // There is room for all.
+        let _ = self.crew.idle.push(myself);
         Ok(())
     }
 }
@@ -142,12 +150,40 @@ impl Actor for InstanceSupervisor {
     ) -> Result<(), ActorProcessingErr> {
         if let SupervisionEvent::ActorFailed(actor, error) = event {
             tracing::error!(actor = %actor.get_id(), %error, "an instance's actor failed");
-            if let Some(fresh) = self.crew.hire()
-                && let Err(extra) = self.crew.idle.push(fresh)
-            {
-                extra.stop(None);
+            if let Some(fresh) = self.crew.hire() {
+                let _ = self.crew.idle.push(fresh);
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::sync::{Barrier, mpsc};
+    use tokio::time::timeout;
+
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn more_guests_than_actors_wait_at_once_and_one_that_panics_ends_alone() {
+        let (actors, guests) = (InstanceActors::start(Handle::current()).unwrap(), 2 * MOST_ACTORS);
+        let (all_wait, (tell, mut ended)) = (Arc::new(Barrier::new(guests)), mpsc::channel(guests));
+        for guest in 0..guests {
+            let (all_wait, tell) = (all_wait.clone(), tell.clone());
+            actors.carriers.start(Box::pin(async move {
+                all_wait.wait().await;
+                assert!(guest + 1 < guests, "as a bug would");
+                tell.send(()).await.unwrap();
+            }));
+        }
+        drop(tell);
+        let mut count = 0;
+        while timeout(Duration::from_secs(60), ended.recv()).await.unwrap().is_some() {
+            count += 1;
+        }
+        assert_eq!((count, actors.hired.load(Ordering::Relaxed)), (guests - 1, MOST_ACTORS));
     }
 }

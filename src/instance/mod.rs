@@ -1,4 +1,4 @@
-//! Runs functions: compiled modules, the instance pool, and one actor per live instance.
+//! Runs functions: compiled modules, the instance pool, and the actors that run instances.
 //!
 //! Every call gets a fresh instance, and nothing of the instance survives the call.
 //! [`Functions::run`] hands a [`FunctionJob`] to an actor on the guest runtime. The actor loads the
