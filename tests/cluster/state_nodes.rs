@@ -47,6 +47,14 @@ fn fifty_instances_that_map_a_value_take_the_memory_of_one() {
     }
 }
 
+/// Else the call that opens the next copy of a value would wait for the kernel to make room, at each doubling.
+#[test]
+fn a_node_has_room_for_thousands_of_descriptors_from_its_start() {
+    let allowed = rustix::process::getrlimit(rustix::process::Resource::Nofile).maximum;
+    let room = Processes::up(1).kib(1, "status", "FDSize:");
+    assert!(room >= allowed.unwrap_or(u64::MAX).min(10_000), "{room}");
+}
+
 #[test]
 fn a_range_of_a_large_value_brings_its_chunks_and_no_more() {
     let cluster = Processes::up(3);
@@ -87,7 +95,7 @@ fn a_first_pull_crosses_the_network_only_to_a_node_without_a_copy_of_the_shard()
         let key = format!("large{value}");
         put(&cluster, &key, size);
         std::thread::sleep(Duration::from_millis(500));
-        let before = sent(&cluster);
+        let before = sent(&cluster, 4);
         for node in 1..=4 {
             let query = format!("node={node}&arg=map&arg={key}&arg=0");
             assert_eq!(
@@ -95,14 +103,31 @@ fn a_first_pull_crosses_the_network_only_to_a_node_without_a_copy_of_the_shard()
                 format!("map {sum} error 0")
             );
         }
-        (sent(&cluster) - before) as usize / size
+        (sent(&cluster, 4) - before) as usize / size
     });
     assert!(crossed.any(|times| times == 1), "no value crossed the network just once");
 }
 
-/// Bytes of messages that the four nodes have sent each other.
-fn sent(cluster: &Processes) -> f64 {
-    (1..=4).filter_map(|node| cluster.metric(node, "faasm_net_bytes_sent_total", "")).sum()
+#[test]
+fn a_write_crosses_the_network_once_for_each_other_copy_whichever_node_makes_it() {
+    let size = MIB / 2;
+    let cluster = Processes::up(3);
+    cluster.must_upload(1, "ledger", "");
+    for node in 1..=3 {
+        // On a busy machine a record may be sent again, so there are several writes.
+        let mut crossed = (0..5).map(|turn| {
+            let (before, byte) = (sent(&cluster, 3), 10 * node as u8 + turn);
+            let answer = cluster.ask(node, "PUT /v1/state/alice/large", &vec![byte; size]);
+            assert!(matches!(answer.status, 200 | 201), "{}", answer.text());
+            (sent(&cluster, 3) - before) as usize / size
+        });
+        assert!(crossed.any(|times| times == 2), "from n{node}");
+    }
+}
+
+/// Bytes of messages that the nodes have sent each other.
+fn sent(cluster: &Processes, nodes: usize) -> f64 {
+    (1..=nodes).filter_map(|node| cluster.metric(node, "faasm_net_bytes_sent_total", "")).sum()
 }
 
 #[test]

@@ -21,6 +21,8 @@ use crate::id::NodeId;
 use crate::node::{Node, NodeEnding};
 use crate::telemetry::{self, LogFormat};
 
+/// Descriptors that there is room for from the start, at 8 bytes each.
+const DESCRIPTORS: i32 = 1 << 14;
 /// Time that calls under way get to end when the node is told to stop.
 pub const STOP_GRACE: Duration = Duration::from_secs(10);
 /// What a stop may take on top of that, by the bounds of its steps and some, before the process ends
@@ -91,6 +93,7 @@ pub fn run(globals: &GlobalArgs, args: &NodeArgs) -> Result<(), CliError> {
     telemetry::init_log(config.node, args.log)
         .map_err(|why| CliError::new(ExitCodes::Usage, why))?;
     raise_file_limit();
+    reserve_descriptors();
     if let Some(address) = config.cluster.node(config.node) {
         listen::wait_until_free(address.http, address.quic);
     }
@@ -270,6 +273,15 @@ fn raise_file_limit() {
     if let Err(error) = setrlimit(Resource::Nofile, raised) {
         tracing::warn!(%error, "the limit of open files stays at {:?}", limit.current);
     }
+}
+
+/// Has the kernel make its table of descriptors now, while there is only one thread. With more, whoever opens the
+/// 64th file waits some 10 ms for the table to grow, and so at each doubling.
+fn reserve_descriptors() {
+    let allowed = getrlimit(Resource::Nofile).current.and_then(|most| i32::try_from(most).ok());
+    let last = allowed.map_or(DESCRIPTORS, |most| most.min(DESCRIPTORS)) - 1;
+    // The table does not shrink again.
+    let _closed = rustix::io::fcntl_dupfd_cloexec(std::io::stderr(), last);
 }
 
 #[cfg(test)]
