@@ -29,8 +29,12 @@ impl Calls {
             let busy_us = times.ended_us.saturating_sub(times.started_us);
             live.add_work(&[FunctionWork { node, function: live.spec.label(), calls: 1, busy_us }]);
         }
-        let label = outcome.result.as_ref().map_or_else(|error| error.code.name(), |_| "ok");
-        metrics::counter!(names::ENDED, "result" => label).increment(1);
+        match &outcome.result {
+            Ok(_) => self.ended_well.increment(1),
+            Err(error) => {
+                metrics::counter!(names::ENDED, "result" => error.code.name()).increment(1);
+            }
+        }
         self.latency.record(times.ended_us.saturating_sub(times.accepted_us) as f64 / 1e6);
         let rank = live.rank.get().map(|rank| rank.clone().end());
         let end = CallEnd {

@@ -78,6 +78,7 @@ pub struct Calls {
     jobs: OnceLock<Weak<dyn JobPort>>,
     clock: Arc<GuestClock>,
     latency: ::metrics::Histogram,
+    ended_well: ::metrics::Counter,
 }
 
 impl Calls {
@@ -92,6 +93,7 @@ impl Calls {
             jobs: OnceLock::new(),
             clock: Arc::default(),
             latency: ::metrics::histogram!(metrics::SECONDS),
+            ended_well: ::metrics::counter!(metrics::ENDED, "result" => "ok"),
             node,
         })
     }
