@@ -63,7 +63,7 @@ impl Calls {
             self.cancel_here(CancelScope::Children(live.id()));
         }
         live.release();
-        let finished = TreeEvent::Finished(live.clone(), end);
+        let finished = TreeEvent::Finished(live.clone(), Box::new(end));
         let Some(released) = self.node.registry.end_locks(live.spec.call) else {
             return self.handle(finished);
         };
@@ -76,9 +76,10 @@ impl Calls {
 
     /// Without a session the result is dropped: the caller may have had the call run elsewhere. It
     /// is reported as lost later, since nobody else knows that if the same session comes back.
-    pub(super) fn report(&self, to: NodeId, live: &LiveCall, end: CallEnd) {
+    #[inline(never)]
+    pub(super) fn report(&self, to: NodeId, live: &LiveCall, end: Box<CallEnd>) {
         let lapsed = !self.node.registry.session_is_live();
-        let end = if lapsed { end.replaced_by(EndReason::SessionLapsed.error()) } else { end };
+        let end = if lapsed { end.replaced_by(EndReason::SessionLapsed.error()) } else { *end };
         let [(output, output_bytes), (log, log_bytes)] = self.payloads.to_wire(&live.spec, &end);
         let done = CallDone {
             call: live.spec.call,
@@ -135,12 +136,13 @@ impl Calls {
         self.node.scheduler.note_room(node, done.room);
         let never_began = times.started_us == 0;
         let end = CallEnd { result, output, log, times, node, attempt, never_began, work, rank };
-        self.handle(TreeEvent::Reported(call, end));
+        self.handle(TreeEvent::Reported(call, Box::new(end)));
         self.node.scheduler.hand_out();
         Ok(())
     }
 
-    pub(super) fn complete(&self, spec: Arc<CallSpec>, maker: CallMaker, end: CallEnd) {
+    #[inline(never)]
+    pub(super) fn complete(&self, spec: Arc<CallSpec>, maker: CallMaker, end: Box<CallEnd>) {
         let mut end = end.stamped();
         if let (Some(refusal), Err(error), true) = (maker.refusal, &end.result, end.never_began)
             && matches!(error.code, Errno::Full | Errno::Quota)

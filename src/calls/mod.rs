@@ -104,6 +104,9 @@ impl Calls {
     }
 
     /// Takes an event, and does what follows from it. Never waits.
+    ///
+    /// A guest that chains a call is in here twice, on its own stack, whose pages it keeps while it waits. So what that
+    /// does not need is not inlined.
     pub fn handle(self: &Arc<Self>, event: TreeEvent) {
         let now = clock::now();
         // The tree is unlocked before the effects: they cause further events.

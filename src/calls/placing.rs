@@ -82,6 +82,7 @@ impl Calls {
         }
     }
 
+    #[inline(never)]
     fn route(self: &Arc<Self>, call: UnplacedCall, remote: RemotePermit) {
         let node = remote.node();
         let link = self.node.peers().get(&node).and_then(|status| status.up).map(|peer| peer.link);
@@ -90,6 +91,7 @@ impl Calls {
     }
 
     /// A large input stays here until the other node has room for it and asks.
+    #[inline(never)]
     pub(super) fn send(
         self: &Arc<Self>,
         node: NodeId,

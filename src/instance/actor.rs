@@ -17,7 +17,7 @@ use super::carrier::{CarriedGuests, GuestCarriers};
 
 /// Most actors. A new one takes 7 µs and 9 KiB, which is worth it if it runs many calls. Where more calls are alive,
 /// nearly all of them wait, and it would be a sixth of their memory.
-const MOST_ACTORS: usize = 1_024;
+const MOST_ACTORS: usize = 256;
 
 /// The actors that run instances: idle ones wait here for the next call.
 pub struct InstanceActors {

@@ -60,7 +60,7 @@ impl CallTree {
         self.cancel_where(reason, |spec| spec.tree.home == me);
         for root in self.made_where(|made| made.spec.tree.depth == 0) {
             let term = self.made[&root].spec.tree.term;
-            self.effects.push(TreeEffect::TellAll(CallMessage::CancelTree(root, term)));
+            self.effects.push(TreeEffect::TellAll(CallMessage::CancelTree(root, term).into()));
             // One in the queue here ends at once, as a call that never began.
             if !self.live(root).is_some_and(|live| live.is_queued()) {
                 self.give_up(root, reason.error());
@@ -94,7 +94,7 @@ impl CallTree {
             );
             let lost = CallError::new(Errno::HostLost, detail);
             let error = made.cancelled.map_or(lost, EndReason::error);
-            self.retry_or_complete(call, CallEnd::failed(node, made.attempt, error));
+            self.retry_or_complete(call, CallEnd::failed(node, made.attempt, error).into());
         }
     }
 
@@ -118,7 +118,7 @@ impl CallTree {
 
     /// Ends a call for its maker without waiting for the node that has it.
     fn give_up(&mut self, call: CallId, error: CallError) {
-        self.complete(call, CallEnd::failed(self.me, self.made[&call].attempt, error));
+        self.complete(call, CallEnd::failed(self.me, self.made[&call].attempt, error).into());
     }
 
     fn cancel_where(&mut self, reason: EndReason, picks: impl Fn(&CallSpec) -> bool) {
@@ -136,7 +136,7 @@ impl CallTree {
         made.cancelled = Some(reason);
         if let Some(route) = made.route {
             self.effects
-                .push(TreeEffect::Tell(route.node, CallMessage::Cancel(call, made.attempt)));
+                .push(TreeEffect::Tell(route.node, CallMessage::Cancel(call, made.attempt).into()));
         }
     }
 

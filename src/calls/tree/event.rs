@@ -66,7 +66,8 @@ pub enum CancelScope {
     All,
 }
 
-/// Something that happened.
+/// Something that happened. Events and effects are small: a guest that chains a call has several on its stack, whose
+/// pages it keeps while it waits.
 pub enum TreeEvent {
     /// A client or a function made a call on this node.
     Made(UnplacedCall, CallMaker),
@@ -77,13 +78,13 @@ pub enum TreeEvent {
     /// A call has its permit here, whichever node made it; and whether that node waits to hear so.
     Admitted(Arc<LiveCall>, bool),
     /// A call here has ended, and its locks are released.
-    Finished(Arc<LiveCall>, CallEnd),
+    Finished(Arc<LiveCall>, Box<CallEnd>),
     /// A node has taken a call that was sent to it.
     Confirmed(NodeId, AttemptId),
     /// It has not, or the call could not be sent.
     Refused(NodeId, AttemptId, CallError),
     /// It has reported the call's end.
-    Reported(CallId, CallEnd),
+    Reported(CallId, Box<CallEnd>),
     /// Calls are to end.
     Cancel(CancelScope, EndReason),
     /// The node that made an attempt cancels it; it may not have arrived yet.
@@ -119,13 +120,13 @@ pub enum TreeEffect {
     /// Return the permits of a call that is not taken after all, and tell its node.
     Reject(Arc<LiveCall>, CallError),
     /// Tell a node how its call ended.
-    Report(NodeId, Arc<LiveCall>, CallEnd),
+    Report(NodeId, Arc<LiveCall>, Box<CallEnd>),
     /// Tell the maker of a call how it ended.
-    Complete(Arc<CallSpec>, CallMaker, CallEnd),
+    Complete(Arc<CallSpec>, CallMaker, Box<CallEnd>),
     /// Have a call report its waits from now on, so that deadlocks are found.
     Involve(Arc<LiveCall>),
     /// Send a message to a node.
-    Tell(NodeId, CallMessage),
+    Tell(NodeId, Box<CallMessage>),
     /// Send it to all nodes.
-    TellAll(CallMessage),
+    TellAll(Box<CallMessage>),
 }

@@ -90,9 +90,7 @@ impl CallTree {
     pub fn apply(&mut self, event: TreeEvent, now: Instant) -> Vec<TreeEffect> {
         match event {
             TreeEvent::Made(call, maker) => self.make(call, maker, now),
-            TreeEvent::NoRoom(id, error) => {
-                self.complete(id.0, CallEnd::unstarted(self.me, id.1, error));
-            }
+            TreeEvent::NoRoom(id, error) => self.complete_unstarted(id, error),
             TreeEvent::Routed(call, route, remote) => self.route(call, route, remote),
             TreeEvent::Admitted(live, is_awaited) => self.admit(live, is_awaited, now),
             TreeEvent::Finished(live, end) => self.finish(live, end),
@@ -154,7 +152,7 @@ impl CallTree {
         let spec = call.spec.clone();
         let attempt = call.attempt;
         if self.made.contains_key(&spec.call) {
-            let end = CallEnd::unstarted(self.me, attempt, duplicate());
+            let end = CallEnd::unstarted(self.me, attempt, duplicate()).into();
             return self.effects.push(TreeEffect::Complete(spec, maker, end));
         }
         if let Some(parent) = maker.parent.as_ref().and_then(|live| self.hosted.get_mut(&live.id()))
@@ -173,7 +171,7 @@ impl CallTree {
         self.start_held_back(id.0);
         let Some(made) = self.current(id) else { return };
         if let Some(reason) = made.cancelled.or(stopped) {
-            return self.complete(id.0, CallEnd::unstarted(self.me, id.1, reason.error()));
+            return self.complete_unstarted(id, reason.error());
         }
         // Without a permit it cannot come back to wait here.
         let send = TreeEffect::Send(route.node, call.spec.clone(), id.1, call.permit.is_none());
@@ -188,7 +186,7 @@ impl CallTree {
             let is_own = live.caller.is_none();
             self.effects.push(TreeEffect::Reject(live, error.clone()));
             if is_own {
-                self.complete(id.0, CallEnd::unstarted(self.me, id.1, error));
+                self.complete_unstarted(id, error);
             }
             return;
         }
@@ -234,7 +232,7 @@ impl CallTree {
         }
     }
 
-    fn finish(&mut self, live: Arc<LiveCall>, end: CallEnd) {
+    fn finish(&mut self, live: Arc<LiveCall>, end: Box<CallEnd>) {
         let id = live.id();
         let Some(hosted) = self.hosted.get_mut(&id) else { return };
         hosted.stage = HostedStage::Finished;
@@ -255,14 +253,14 @@ impl CallTree {
         // The ranks of a job are placed together, so one alone is never placed again.
         if made.cancelled.is_some() || made.spec.role.is_rank() {
             let error = made.cancelled.map_or(error, EndReason::error);
-            return self.complete(id.0, CallEnd::unstarted(self.me, id.1, error));
+            return self.complete_unstarted(id, error);
         }
         let mut call = made.take_back();
         call.refused_by.push(node);
         self.effects.push(TreeEffect::Place(call));
     }
 
-    fn reported(&mut self, call: CallId, mut end: CallEnd) {
+    fn reported(&mut self, call: CallId, mut end: Box<CallEnd>) {
         let id = (call, end.attempt);
         let Some(made) = self.sent_to(end.node, id) else { return };
         match &mut end.result {
@@ -283,7 +281,7 @@ impl CallTree {
     }
 
     /// An attempt was lost. The next one has another number, so that a late result is not taken.
-    fn retry_or_complete(&mut self, call: CallId, end: CallEnd) {
+    fn retry_or_complete(&mut self, call: CallId, end: Box<CallEnd>) {
         let Some(made) = self.made.get_mut(&call) else { return };
         made.maker.refusal = None;
         let is_last = made.attempt.tries() >= made.spec.entry.options.retries;
@@ -295,8 +293,13 @@ impl CallTree {
         self.effects.push(TreeEffect::Place(call));
     }
 
+    #[cold]
+    fn complete_unstarted(&mut self, id: AttemptId, error: CallError) {
+        self.complete(id.0, CallEnd::unstarted(self.me, id.1, error).into());
+    }
+
     /// The only way out of `made`.
-    fn complete(&mut self, call: CallId, end: CallEnd) {
+    fn complete(&mut self, call: CallId, end: Box<CallEnd>) {
         if self.current((call, end.attempt)).is_none() {
             return;
         }
@@ -321,7 +324,7 @@ impl CallTree {
                 }
                 if let Some(peer) = hosted.live.caller {
                     let message = CallMessage::Involved(call);
-                    return self.effects.push(TreeEffect::Tell(peer.node, message));
+                    return self.effects.push(TreeEffect::Tell(peer.node, message.into()));
                 }
             }
             let parent = self.made.get(&call).and_then(|made| made.maker.parent.clone());

@@ -92,10 +92,10 @@ impl TreeFixture {
                 format!("complete {} {:?}", spec.call.0, end.result.map_err(|error| error.code))
             }
             TreeEffect::Involve(live) => format!("involve {}", name(live.id())),
-            TreeEffect::Tell(_, CallMessage::Cancel(call, at)) => {
-                format!("cancel {}", name((call, at)))
-            }
-            TreeEffect::Tell(..) | TreeEffect::TellAll(_) => "tell".to_owned(),
+            TreeEffect::Tell(_, message) | TreeEffect::TellAll(message) => match *message {
+                CallMessage::Cancel(call, at) => format!("cancel {}", name((call, at))),
+                _ => "tell".to_owned(),
+            },
         });
         effects.collect::<Vec<_>>().join(", ")
     }
@@ -128,8 +128,8 @@ fn unplaced(spec: Arc<CallSpec>, attempt: u32) -> UnplacedCall {
     UnplacedCall { spec, attempt: Attempt(attempt), permit: None, refused_by: Vec::new() }
 }
 
-fn success(node: NodeId, attempt: u32) -> CallEnd {
-    CallEnd { result: Ok(0), ..CallEnd::failed(node, Attempt(attempt), duplicate()) }
+fn success(node: NodeId, attempt: u32) -> Box<CallEnd> {
+    CallEnd { result: Ok(0), ..CallEnd::failed(node, Attempt(attempt), duplicate()) }.into()
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn a_call_is_lost_with_its_connection_or_session_until_retries_run_out() {
 fn a_call_that_only_waited_on_a_node_that_stops_uses_no_retry() {
     let mut node = TreeFixture::sent(0);
     let end = CallEnd::unstarted(PEER.node, Attempt(0), EndReason::Stopping.error());
-    assert_eq!(node.on(TreeEvent::Reported(FIRST.0, end)), "place 1.0 [2]");
+    assert_eq!(node.on(TreeEvent::Reported(FIRST.0, end.into())), "place 1.0 [2]");
 }
 
 #[test]
