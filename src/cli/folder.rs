@@ -1,7 +1,7 @@
 //! The folder in which `faasm mpirun` was started: by which names the ranks find what is on this machine,
 //! and where what they did to it belongs.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::{self, Metadata};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
@@ -25,6 +25,8 @@ pub struct Folder {
     sent: BTreeMap<PathBuf, FileStamp>,
     /// What the ranks and this folder told each other last of files while the job ran: the hashes.
     exchanged: HashMap<PathBuf, u64>,
+    /// Files and folders that are here only because the ranks had them while the job ran.
+    came: BTreeSet<PathBuf>,
 }
 
 /// Tells whether a file is as it was.
@@ -78,8 +80,8 @@ impl Folder {
     }
 
     fn at(home: PathBuf, words: &[String], files: &[PathBuf]) -> Result<Self, CliError> {
-        let mut folder =
-            Self { home, named: Vec::new(), sent: BTreeMap::new(), exchanged: HashMap::new() };
+        let (sent, exchanged, came) = Default::default();
+        let mut folder = Self { home, named: Vec::new(), sent, exchanged, came };
         let values = words.iter().filter_map(|word| word.split_once('=')).map(|(_, value)| value);
         let words = words.iter().map(String::as_str).chain(values).map(Path::new);
         for path in words.chain(files.iter().map(PathBuf::as_path)) {
@@ -164,6 +166,7 @@ impl Folder {
 
     /// Does here what the ranks did: files that they wrote are where they belong, those that they removed
     /// are gone. What somebody else wrote meanwhile stays. An error names what is not here.
+    /// `output` must say all that the ranks did; if it is empty, they left everything as it was.
     pub fn take(&self, output: Vec<u8>, fetch: FetchFile<'_>) -> Result<(), CliError> {
         let (mut removed, mut missing) = (Bytes::new(), Vec::new());
         let files = opened(output)?;
@@ -186,10 +189,41 @@ impl Folder {
             // What is in a folder goes before it.
             removed.sort_unstable_by(|a, b| b.cmp(a));
             missing.extend(removed.into_iter().filter_map(|name| self.remove(name).err()));
+            self.remove_transient(&files);
         }
         match missing.is_empty() {
             true => Ok(()),
             false => Err(CliError::local(lost(&missing))),
+        }
+    }
+
+    /// What came while the job ran stays, whatever the job left.
+    pub fn keep_what_came(&mut self) {
+        self.came.clear();
+    }
+
+    /// Removes what came while the job ran, and is not among what it left.
+    fn remove_transient(&self, left: &[BundleMember]) {
+        let mut gone = self.came.clone();
+        let mut stays = |name: &str| {
+            for path in self.whole(name).ancestors() {
+                gone.remove(path);
+            }
+        };
+        for file in left {
+            match file.path.as_str() {
+                bundle::LEFT_OUT => {
+                    String::from_utf8_lossy(&file.content).lines().for_each(&mut stays);
+                }
+                name => stays(name),
+            }
+        }
+        // What is in a folder goes before it. Nothing is lost if one of them stays.
+        for path in gone.iter().rev().filter(|path| !self.is_behind_link(path)) {
+            let _left = match self.is_as_exchanged(path) && !path.is_symlink() {
+                true => fs::remove_file(path),
+                false => fs::remove_dir(path),
+            };
         }
     }
 
@@ -225,6 +259,7 @@ impl Folder {
         if is_there(path) && !is_known || self.is_behind_link(path) {
             return false;
         }
+        self.came.extend(path.ancestors().take_while(|path| !is_there(path)).map(Path::to_owned));
         if self.unlink(path).and_then(|()| write(path, content)).is_err() {
             return false;
         }
@@ -233,8 +268,14 @@ impl Folder {
         true
     }
 
+    /// The ranks were sent what somebody wrote here while they run.
+    pub fn gave(&mut self, path: &Path, content: &[u8]) {
+        self.came.remove(path);
+        self.exchanged(path, content);
+    }
+
     /// The ranks and this folder have the same here.
-    pub fn exchanged(&mut self, path: &Path, content: &[u8]) {
+    fn exchanged(&mut self, path: &Path, content: &[u8]) {
         self.exchanged.insert(path.to_owned(), xxh3_64(content));
         if let Ok(about) = path.metadata() {
             self.sent.insert(path.to_owned(), stamp(&about));
@@ -522,7 +563,7 @@ mod tests {
         assert!(folder.receive(&home.join("run.log"), b"1", Some(0o644)));
         assert!(folder.receive(&home.join("run.log"), b"12", Some(0o644)));
         fs::write(home.join("STOP"), "").unwrap();
-        folder.exchanged(&home.join("STOP"), b"");
+        folder.gave(&home.join("STOP"), b"");
         fs::write(home.join("own"), "own").unwrap();
         assert!(!folder.receive(&home.join("own"), b"theirs", None));
         let mut output = bundle::MAGIC.to_vec();
@@ -546,5 +587,10 @@ mod tests {
         }
         assert_eq!(home.join("plot.sh").metadata().unwrap().mode() & 0o100, 0o100);
         assert!(!home.join("STOP.new").exists() && !home.join("run.log.new").exists());
+        folder.keep_what_came();
+        assert!(folder.receive(&home.join("later"), b"1", None));
+        folder.exchanged(&home.join("run.log"), b"123");
+        assert_eq!(folder.take(Vec::new(), &no_more), Ok(()));
+        assert!(home.join("run.log").exists() && !home.join("later").exists());
     }
 }

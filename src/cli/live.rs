@@ -129,7 +129,7 @@ impl LiveState {
                 within: ANSWER,
                 headers: &[],
             })?;
-            self.folder.lock().exchanged(&path, &content);
+            self.folder.lock().gave(&path, &content);
         }
         let gone: Vec<PathBuf> = self
             .seen

@@ -210,6 +210,10 @@ pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> Result<u8, CliError> {
         out::json(&record)?;
     }
     live.into_iter().for_each(LiveFolder::end);
+    if record.job.as_ref().is_none_or(|job| job.epoch > 0) {
+        // What an earlier try wrote is not among what the job left, though no rank removed it.
+        folder.lock().keep_what_came();
+    }
     let taken = take(&client, &record, args, &folder.lock());
     let result = match (record.result, record.error) {
         (Some(result), _) => Ok(result),
@@ -244,8 +248,11 @@ fn take(
         left::say(record);
         return Ok(());
     }
+    let bring = |from: &Path, to: &Path| left::bring(client, &record.call, (from, to));
     if record.output_bytes == 0 {
-        return Ok(());
+        // Of a job that failed this may also mean that its files are lost: what came of them stays.
+        let left_nothing = args.save.is_none() && record.result.is_some();
+        return if left_nothing { home.take(Vec::new(), &bring) } else { Ok(()) };
     }
     let even = if record.result.is_none() { "?failed" } else { "" };
     let path = format!("/v1/calls/{}/output{even}", record.call);
@@ -253,7 +260,6 @@ fn take(
         message: format!("the files that the ranks wrote are lost: {error}"),
         ..error
     })?;
-    let bring = |from: &Path, to: &Path| left::bring(client, &record.call, (from, to));
     if let Some(folder) = &args.save {
         let fetch = |name: &str, to: &Path| bring(&home.whole(name), to);
         let count = bundle::save(output.body, folder, &fetch)?;

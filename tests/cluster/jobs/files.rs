@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use super::upload;
 use crate::common::guests::guest;
-use crate::common::processes::Processes;
+use crate::common::processes::{PATIENCE, Processes, wait_for};
 
 /// The exit code when files are missing.
 const LOCAL: i32 = 125;
@@ -114,6 +114,31 @@ fn files_come_back_however_a_job_ends() {
         }
         assert_eq!(running.wait().expect("it ends").code(), Some(code), "{signal:?}");
         is_back(&format!("{signal:?}"));
+    }
+}
+
+#[test]
+fn what_came_while_a_job_ran_goes_unless_the_ranks_left_it_or_their_user_changed_it() {
+    let cluster = Processes::up(2);
+    let begins = ["0:mkdir:work", "0:write:work/part:1", "0:write:notes:1", "0:write:state.tmp:5"];
+    let tidies = ["0:await:GO", "0:remove:GO", "0:remove:work/part", "0:remove:work"];
+    // The second job leaves nothing at all.
+    for (ends, left) in [
+        (&["0:rename:state.tmp:state.chk"][..], &["GO", "notes", "state.chk"][..]),
+        (&["0:remove:state.tmp", "0:remove:notes"], &["GO", "notes"]),
+    ] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let at = folder.path();
+        let does = [&begins[..], &tidies, ends].concat();
+        let mut running = command(&cluster, at, &does).spawn().expect("it starts");
+        let are_here = || ["work/part", "notes", "state.tmp"].map(|name| at.join(name).exists());
+        wait_for("the files are here", PATIENCE, || (are_here() == [true; 3]).then_some(()));
+        fs::write(at.join("notes"), "mine").expect("it is written");
+        fs::write(at.join("GO"), "").expect("it is written");
+        assert!(running.wait().expect("it ends").success());
+        for name in ["GO", "notes", "state.chk", "state.tmp", "work"] {
+            assert_eq!(at.join(name).exists(), left.contains(&name), "{name} after {ends:?}");
+        }
     }
 }
 

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 /* Says what failed, as programs do, and goes on. */
@@ -40,6 +41,13 @@ static void copy(const char *from, const char *to)
         check(fwrite(text, 1, length, out) == length && fclose(out) == 0, to);
 }
 
+/* For a minute at most. */
+static void await_file(const char *path)
+{
+    for (int looks = 0; looks < 3000 && access(path, F_OK) != 0; looks++)
+        usleep(20000);
+}
+
 int main(int argc, char **argv)
 {
     int rank;
@@ -59,6 +67,10 @@ int main(int argc, char **argv)
             check(remove(words[2]) == 0, words[2]);
         else if (strcmp(words[1], "rename") == 0)
             check(rename(words[2], words[3]) == 0, words[2]);
+        else if (strcmp(words[1], "mkdir") == 0)
+            check(mkdir(words[2], 0777) == 0, words[2]);
+        else if (strcmp(words[1], "await") == 0)
+            await_file(words[2]);
         else if (strcmp(words[1], "barrier") == 0)
             MPI_Barrier(MPI_COMM_WORLD);
         else if (strcmp(words[1], "chdir") == 0)
