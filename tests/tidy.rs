@@ -153,6 +153,7 @@ const UNSAFE: &[&str] = &[
     "src/instance/memory/mapping.rs",
     "src/instance/memory/touched.rs",
     "src/instance/memory/cleaning.rs",
+    "src/instance/memory/copying.rs",
     "src/instance/memory/handle.rs",
     "src/instance/memory/regions.rs",
     "src/gateway/listening.rs",

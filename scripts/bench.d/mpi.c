@@ -88,6 +88,9 @@ static double bandwidth(int bytes, int times)
 static double collective(const char *what, int count, int times)
 {
     double *from = make(sizeof(double) * (size_t)count), *to = make(sizeof(double) * (size_t)count);
+    // Pages that nobody has written are all the same one, which is quicker to read than data.
+    for (int at = 0; at < count; at++)
+        from[at] = to[at] = rank + at;
     MPI_Barrier(MPI_COMM_WORLD);
     const double begun = MPI_Wtime();
     for (int turn = 0; turn < times; turn++) {

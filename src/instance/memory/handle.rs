@@ -134,7 +134,7 @@ impl MemoryPin<'_> {
     pub fn copy(&self, from: &MemoryPin<'_>) {
         let len = from.len.min(self.len);
         // SAFETY: both ranges are mapped, as in `write`; `copy` allows them to overlap.
-        unsafe { std::ptr::copy(from.start as *const u8, self.start as *mut u8, len) };
+        unsafe { super::copying::copy(from.start as *const u8, self.start as *mut u8, len) };
     }
 
     /// Copies bytes out, as many as fit; gives their number.

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | `regions`, `mapping` | what is mapped where |
 //! | `handle`, `pins` | who may copy from or to it, also while the instance ends |
+//! | `copying` | how long ranges are copied between two of them |
 //! | `budget` | how much there may be |
 //! | `cleaning`, `touched` | how it becomes clean for the next instance |
 //! | `memfd` | memory that several instances map |
 
 pub(super) mod budget;
 pub(super) mod cleaning;
+mod copying;
 pub mod handle;
 pub(super) mod mapping;
 pub mod memfd;
