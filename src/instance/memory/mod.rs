@@ -7,12 +7,13 @@
 //! | `copying` | how long ranges are copied between two of them |
 //! | `budget` | how much there may be |
 //! | `cleaning`, `touched` | how it becomes clean for the next instance |
-//! | `memfd` | memory that several instances map |
+//! | `memfd`, `host_pages` | memory that several instances map, and how the host writes much into it |
 
 pub(super) mod budget;
 pub(super) mod cleaning;
 mod copying;
 pub mod handle;
+pub mod host_pages;
 pub(super) mod mapping;
 pub mod memfd;
 pub(super) mod pins;

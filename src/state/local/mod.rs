@@ -22,6 +22,7 @@ mod pull;
 mod push;
 mod room;
 mod scan;
+mod spares;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -34,6 +35,7 @@ use std::time::Duration;
 use budget::CopyBudget;
 use metrics::LocalTierMetrics;
 use scan::HashPool;
+use spares::SpareFiles;
 use table::CopyTable;
 use waits::WaitGraph;
 
@@ -78,6 +80,7 @@ impl LocalTier {
             budget: Arc::new(CopyBudget::new(memory, user_memory)),
             meters: Arc::new(LocalTierMetrics::register()),
             crew: HashPool::new(threads.max(1)),
+            spares: SpareFiles::new(memory),
             table: CopyTable::default(),
             waits: WaitGraph::default(),
             places: MappingQuota::new(copies),
@@ -129,6 +132,7 @@ struct LocalTierShared {
     budget: Arc<CopyBudget>,
     meters: Arc<LocalTierMetrics>,
     crew: HashPool,
+    spares: Arc<SpareFiles>,
     table: CopyTable,
     waits: WaitGraph,
     /// For copies.

@@ -51,6 +51,7 @@ impl CallHoldings {
         }
         let made = self.fetch(&to, &slot, missing, hint).await;
         let copy = self.told(key, None, made)?;
+        copy.take_pages().into_iter().for_each(|pages| self.shared.spares.unmap(pages));
         self.shared.table.put(&slot, copy.clone());
         self.shared.meters.copies(self.shared.table.copies());
         self.asks_for(key, &copy)?;
@@ -110,7 +111,8 @@ impl CallHoldings {
             Err(Errno::NoEnt) => return self.begin(to, slot, missing).await,
             found => found?,
         };
-        let copy = self.make(slot, LocalChunks::absent(version, len)).await?;
+        let written = begun.as_ref().map_or(0..0, |(wanted, pulled, _)| fetched(wanted, pulled));
+        let copy = self.make_for(slot, LocalChunks::absent(version, len), written).await?;
         if let Some((wanted, pulled, body)) = begun {
             self.finish_pull(to, &copy, wanted, (pulled, body)).await?;
         }
@@ -132,7 +134,8 @@ impl CallHoldings {
             return Ok(None);
         }
         // Without room for this one there may be room for the owner's.
-        let Ok(copy) = self.make(slot, LocalChunks::absent(version, len)).await else {
+        let Ok(copy) = self.make_for(slot, LocalChunks::absent(version, len), here.clone()).await
+        else {
             return Ok(None);
         };
         let is_filled = self.shared.charge(&copy, here).await.is_ok()
@@ -151,14 +154,9 @@ impl CallHoldings {
     ) -> Result<(), Errno> {
         let (shared, at) = (&self.shared, (pulled.version, pulled.len));
         shared.charge(copy, part_of(&pulled)).await?;
-        let mut range = wanted.start..wanted.end.min(pulled.len);
-        let mut left = 0..0;
-        if pulled.done < range.end && range.end - range.start < MOST {
-            shared.charge(copy, range.clone()).await?;
-            left = pulled.done.next_multiple_of(CHUNK)..range.end;
-        } else {
-            range = part_of(&pulled);
-        }
+        let range = fetched(&wanted, &pulled);
+        shared.charge(copy, range.clone()).await?;
+        let left = pulled.done.next_multiple_of(CHUNK)..range.end;
         let first = pull::apply(copy, pulled, body, OverwriteRule { absent: true, keep: false });
         let (rest, first) = tokio::join!(pull::rest(shared, copy, to, left, at), first);
         match first.and(rest) {
@@ -206,14 +204,24 @@ impl CallHoldings {
     }
 
     async fn make(&self, slot: &CopySlot, chunks: LocalChunks) -> Result<Arc<LocalCopy>, Errno> {
+        self.make_for(slot, chunks, 0..0).await
+    }
+
+    /// A new copy into which this range is about to be pulled.
+    async fn make_for(
+        &self,
+        slot: &CopySlot,
+        chunks: LocalChunks,
+        written: Range<u64>,
+    ) -> Result<Arc<LocalCopy>, Errno> {
         let shared = &self.shared;
         let place = shared.place(&slot.key.user).await?;
-        let (budget, meters) = (shared.budget.clone(), shared.meters.clone());
-        let made = LocalCopy::new(slot.key.clone(), chunks, place, budget, meters);
-        made.map(Arc::new).map_err(|error| {
+        let file = shared.spares.file(written).map_err(|error| {
             tracing::warn!(%error, "no memory for a copy of a value");
             Errno::NoMem
-        })
+        })?;
+        let (budget, meters) = (shared.budget.clone(), shared.meters.clone());
+        Ok(Arc::new(LocalCopy::new(slot.key.clone(), (chunks, file), place, budget, meters)))
     }
 
     /// Creates a value of zeros at its owner.
@@ -227,6 +235,15 @@ impl CallHoldings {
         let write = WriteOp::Create { len };
         let written = self.shared.global.write(to.clone(), write, Bytes::new()).await;
         written.map(|(_, written)| written.version).map_err(|error| error.errno())
+    }
+}
+
+/// What a first pull writes: all that is wanted, or only the first answer if a function could not map that.
+fn fetched(wanted: &Range<u64>, pulled: &PulledBytes) -> Range<u64> {
+    let range = wanted.start..wanted.end.min(pulled.len);
+    match pulled.done < range.end && range.end - range.start < MOST {
+        true => range,
+        false => part_of(pulled),
     }
 }
 
