@@ -182,7 +182,7 @@ async fn later_first_pulls_write_into_spare_files_from_the_disk_and_from_the_own
         }
         let spares = node.shared.spares.inodes();
         let value = call(&node).value("k", MissingValue::Fail, Some(all)).await.unwrap();
-        let inode = rustix::fs::fstat(&*value.file()).unwrap().st_ino;
+        let inode = rustix::fs::fstat(value.file()).unwrap().st_ino;
         assert_eq!(spares.contains(&inode), round > 0, "in round {round}");
         let copy = node.shared.table.find(&key("k")).unwrap().copy().unwrap();
         assert!(copy.take_pages().is_none(), "it stays mapped");
