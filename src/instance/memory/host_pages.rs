@@ -3,6 +3,7 @@
 use std::io;
 use std::ptr::null_mut;
 
+use rustix::fs::{FallocateFlags, fallocate};
 use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
 
 use super::memfd::Memfd;
@@ -19,8 +20,11 @@ impl HostPages {
     /// Maps the first `len` bytes of a file that nobody has written yet, and has the kernel give them pages.
     pub fn of_zeros(file: &Memfd, len: u64) -> io::Result<Self> {
         let len = usize::try_from(len.min(file.len())).map_err(io::Error::other)?;
+        // Where the kernel commits memory strictly, a refusal is an error here, and would be SIGBUS below.
+        fallocate(file, FallocateFlags::KEEP_SIZE, 0, len as u64)?;
         let protection = ProtFlags::READ | ProtFlags::WRITE;
         // SAFETY: the kernel chooses where, so nothing else is replaced.
+        // Test: `writes_reach_the_file_only_within_the_pages`.
         let start = unsafe { mmap(null_mut(), len, protection, MapFlags::SHARED, file, 0)? };
         let pages = Self { start: start.expose_provenance(), len };
         // `MAP_POPULATE` would keep all other threads from mapping anything meanwhile.
