@@ -165,8 +165,8 @@ const UNSAFE: &[&str] = &[
 ];
 
 /// Files whose threads, all their own, sleep: the epoch ticker, the driver of the shards while inputs
-/// gather for an fsync, what makes spare files until pulls pause, what brings stdin to a job that does not read it yet, what brings files to a job when no node
-/// answers, and a node before it runs.
+/// gather for an fsync, what makes spare files until pulls pause, what brings stdin to a job that does not read it yet,
+/// what brings files to a job when no node answers, and a node before it runs.
 const SLEEPERS: &[&str] = &[
     "src/instance/count.rs",
     "src/state/driver.rs",
