@@ -157,7 +157,6 @@ const UNSAFE: &[&str] = &[
     "src/instance/memory/cleaning.rs",
     "src/instance/memory/copying.rs",
     "src/instance/memory/handle.rs",
-    "src/instance/memory/host_pages.rs",
     "src/instance/memory/regions.rs",
     "src/gateway/listening.rs",
     "src/net/port/steering.rs",
@@ -168,12 +167,11 @@ const UNSAFE: &[&str] = &[
 ];
 
 /// Files whose threads, all their own, sleep: the epoch ticker, the driver of the shards while inputs
-/// gather for an fsync, what makes spare files until pulls pause, what brings stdin to a job that does not read it yet,
+/// gather for an fsync, what brings stdin to a job that does not read it yet,
 /// what brings files to a job when no node answers, and a node before it runs.
 const SLEEPERS: &[&str] = &[
     "src/instance/count.rs",
     "src/state/driver.rs",
-    "src/state/local/spares.rs",
     "src/cli/stdin.rs",
     "src/cli/late.rs",
     "src/cli/node/listen.rs",

@@ -1,6 +1,5 @@
 //! `POST /v1/functions/{user}/{name}/invoke`: the hot path. No JSON on the way of a success.
 
-use std::pin::pin;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
@@ -12,14 +11,12 @@ use tracing::Instrument;
 use super::access::RequestPrincipal;
 use super::error::ApiError;
 use super::extract::FunctionPath;
-use super::lingering::serves_one_connection;
 use super::request::InvocationRequest;
 use super::state::{self, GatewayState, HandlerResult};
 use super::upload::check_pins;
 use super::{body, jobs};
 use crate::api::calls::{CALL_HEADER, NODE_HEADER, RESULT_HEADER, SubmittedView};
 use crate::errno::Errno;
-use crate::instance::run_short_call_here;
 use crate::records::FinishedCall;
 
 /// Runs a function: its output with its result in a header, or 202 with the call's id.
@@ -64,11 +61,7 @@ pub async fn invoke(
     }
     // Awaited here, not spawned: when the client leaves, this future is dropped and with it the
     // call.
-    let invoked = pin!(gateway.handles.invoker.invoke(invoke).instrument(span));
-    let finished = match serves_one_connection() {
-        true => run_short_call_here(invoked).await?,
-        false => invoked.await?,
-    };
+    let finished = gateway.handles.invoker.invoke(invoke).instrument(span).await?;
     let is_bad = fail_status && finished.result != Ok(0);
     let mut response = finish(finished)?;
     if is_bad {

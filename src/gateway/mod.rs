@@ -27,7 +27,6 @@ mod invoke;
 mod io;
 mod jobs;
 mod join;
-mod lingering;
 mod listening;
 pub mod metrics;
 pub mod middleware;

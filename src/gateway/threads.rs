@@ -1,19 +1,17 @@
-//! The threads that serve connections. They are not the control runtime's: many requests then delay no heartbeat, and
-//! a request may [run a short call by itself](crate::instance::run_short_call_here).
+//! The threads that serve client connections. They are separate from the control runtime, so that a
+//! flood of requests cannot delay a heartbeat. Guests never run on them.
 //!
-//! A connection stays on one thread. Threads that share their tasks wake each other for most requests.
+//! A connection stays on one thread, because threads that share their tasks wake each other for
+//! most requests.
 
 use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-
-use super::lingering::{RequestLookout, is_idle_now};
 
 /// Most threads, of which there is one for two cores: they share the node's tree of calls.
 const MOST_THREADS: usize = 8;
@@ -23,13 +21,12 @@ pub struct HttpThreads {
     threads: Vec<HttpThread>,
     /// The control runtime.
     pub control: Handle,
-    connections: AtomicU64,
 }
 
 struct HttpThread {
     runtime: Handle,
-    /// Each of its connections has a clone.
-    lookout: Arc<RequestLookout>,
+    /// Each connection holds a clone, so the reference count measures the load.
+    connections: Arc<()>,
     _in_use: oneshot::Sender<()>,
 }
 
@@ -42,7 +39,7 @@ impl HttpThreads {
         for thread in &threads {
             crate::telemetry::allocator::release_periodically(&thread.runtime, &control);
         }
-        Ok(Self { threads, control, connections: AtomicU64::new(0) })
+        Ok(Self { threads, control })
     }
 
     /// Serves a connection on the thread that has fewest, but within the control runtime: that has its timers, and
@@ -53,19 +50,18 @@ impl HttpThreads {
         among: &mut JoinSet<()>,
         serve: impl FnOnce(TcpStream) -> F,
     ) -> io::Result<()> {
-        let least = self.threads.iter().min_by_key(|thread| Arc::strong_count(&thread.lookout));
+        let least = self.threads.iter().min_by_key(|thread| Arc::strong_count(&thread.connections));
         let thread = least.ok_or(io::ErrorKind::NotFound)?;
         let stream = stream.into_std()?;
         let stream = {
             let _waits_there = thread.runtime.enter();
             TcpStream::from_std(stream)?
         };
-        let (control, lookout) = (self.control.clone(), thread.lookout.clone());
-        let number = self.connections.fetch_add(1, Ordering::Relaxed);
+        let (control, counted) = (self.control.clone(), thread.connections.clone());
         let mut served = Box::pin(serve(stream));
         let within = poll_fn(move |cx| {
-            let _within = control.enter();
-            lookout.poll(number, || served.as_mut().poll(cx))
+            let (_within, _counted) = (control.enter(), &counted);
+            served.as_mut().poll(cx)
         });
         among.spawn_on(within, &thread.runtime);
         Ok(())
@@ -78,7 +74,7 @@ impl HttpThread {
         let (tell, told) = std::sync::mpsc::sync_channel(1);
         // Made on its own thread: within another runtime it could not be dropped after an error.
         std::thread::Builder::new().name("faasm-http".into()).spawn(move || {
-            match Builder::new_current_thread().enable_io().on_thread_park(is_idle_now).build() {
+            match Builder::new_current_thread().enable_io().build() {
                 Ok(runtime) => {
                     let _ = tell.send(Ok(runtime.handle().clone()));
                     let _ = runtime.block_on(unused);
@@ -87,9 +83,6 @@ impl HttpThread {
             }
         })?;
         let handle = told.recv().map_err(io::Error::other)??;
-        let lookout = Arc::new(RequestLookout::default());
-        let looks = lookout.clone();
-        handle.spawn(async move { looks.run().await });
-        Ok(Self { runtime: handle, lookout, _in_use: in_use })
+        Ok(Self { runtime: handle, connections: Arc::default(), _in_use: in_use })
     }
 }

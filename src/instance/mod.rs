@@ -4,7 +4,7 @@
 //! [`Functions::run`] hands a [`FunctionJob`] to an actor on the guest runtime. The actor loads the
 //! module (`loader`), makes an instance (`wasm_instance`), runs it on a fiber (`runner`) and
 //! delivers exactly one [`JobOutcome`] (`delivery`). Guests run at a lower priority, on threads
-//! without I/O or timers; the control runtime wakes their fibers. A short call may run on the thread of its request instead.
+//! without I/O or timers; the control runtime wakes their fibers.
 //!
 //! | file or folder | what it decides |
 //! |---|---|
@@ -14,7 +14,7 @@
 //! | `warmth` | which programs run in the warm pool, whose free slots keep pages |
 //! | `loader`, `cache`, `artifact` | where a compiled module comes from |
 //! | `turns`, `count` | when a guest that computes gives way to others |
-//! | `carrier`, `spin`, `brevity` | which thread runs a guest, and what a worker does next when its guest waits or ends |
+//! | `carrier` | what a worker does next when its guest waits or ends |
 //! | `state`, `resources` | what the host knows of an instance, and what belongs to its call |
 //! | `threads` | how the threads of a call run and end |
 //! | `ending`, `left` | what the call's result is, and what it leaves |
@@ -27,7 +27,6 @@
 
 mod actor;
 mod artifact;
-mod brevity;
 mod bridges;
 mod cache;
 mod carrier;
@@ -56,7 +55,6 @@ pub mod ranks;
 mod resources;
 mod runner;
 mod setup;
-mod spin;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -71,9 +69,7 @@ use std::sync::Arc;
 
 use tracing::Instrument;
 
-pub use carrier::{
-    ReceiveUntil, do_not_linger, offer_woken, others_wait, run_short_call_here, short_calls_here,
-};
+pub use carrier::{ReceiveUntil, do_not_linger, offer_woken, others_wait};
 pub use ending::GuestStop;
 pub use job::{
     CallControl, CallDescription, CallHost, ChainTarget, EndReason, FunctionJob, JobOutcome,
@@ -81,7 +77,6 @@ pub use job::{
 pub use ranks::{RankNews, RankSpace, SeatedRank};
 pub use resources::CallResources;
 pub use setup::{FunctionSetup, FunctionStartError, machine_memory};
-pub use spin::SpinHistory;
 pub use state::{InstanceState, VARIABLE};
 pub use threads::GuestThread;
 pub(crate) use turns::yield_now;
@@ -124,13 +119,9 @@ impl Functions {
             (job.done)(failure(CallError::new(Errno::Full, detail)));
             return;
         }
-        let (span, wasm) = (job.span.clone(), job.call.entry.wasm);
+        let span = job.span.clone();
         let task = Box::new(JobTask::new(job, runner.count.clone()));
-        let guest = Box::pin(runner.clone().run(task).instrument(span));
-        let is_short = || runner.modules.ready(&wasm).is_some_and(|it| it.brevity.is_short());
-        if let Err(guest) = runner.carriers.keep_for_request(guest, is_short) {
-            runner.carriers.start(guest);
-        }
+        runner.carriers.start(Box::pin(runner.clone().run(task).instrument(span)));
     }
 
     /// Says how a worker without work reads the network. The first way stays.

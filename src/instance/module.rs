@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use wasmtime::{ExternType, InstancePre, Linker, MemoryType, Module, ModuleExport};
 
-use super::brevity::CallBrevity;
 use super::ending::unknown_import;
 use super::memory::cleaning::FirstPages;
 use super::state::InstanceState;
@@ -69,8 +68,6 @@ pub struct ReadyModule {
     pub warm: Option<WarmModule>,
     /// Bytes of its code and data in memory.
     pub size: usize,
-    /// Whether its calls are short.
-    pub brevity: CallBrevity,
     used: AtomicU64,
 }
 
@@ -88,8 +85,7 @@ impl ReadyModule {
             })?,
         };
         let (first, warm, used) = (None, None, AtomicU64::new(0));
-        let brevity = CallBrevity::default();
-        Ok(Self { imports, module: module.clone(), exports, first, warm, size, brevity, used })
+        Ok(Self { imports, module: module.clone(), exports, first, warm, size, used })
     }
 
     /// The same for the warm pool, whose instances clean their memory.

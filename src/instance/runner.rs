@@ -60,7 +60,6 @@ pub struct InstanceRunner {
 /// What a call has got so far, which outlasts its future.
 #[derive(Default)]
 struct MadeForCall {
-    module: Option<Arc<ReadyModule>>,
     instance: Option<WasmInstance>,
     threads: Option<ThreadedInstance>,
 }
@@ -69,7 +68,7 @@ impl InstanceRunner {
     /// Runs a task to its outcome. When the future is dropped, or panics, the outcome is
     /// `FAASM_EFAILED`.
     ///
-    /// Guest workers and gateway threads have no timers, so all of it is polled within the control
+    /// Guest workers have no timers, so all of it is polled within the control
     /// runtime. That includes the delivery of the outcome, which may start other calls.
     pub async fn run(self: Arc<Self>, task: Box<JobTask>) {
         let mut run = std::pin::pin!(self.run_to_outcome(task));
@@ -108,9 +107,6 @@ impl InstanceRunner {
             0 => ended_us,
             started => started,
         };
-        if let Some(module) = made.module {
-            module.brevity.note(ended_us.saturating_sub(started_us));
-        }
         self.meters.ended(&result);
         let times = CallTimes { accepted_us: 0, started_us, ended_us };
         // What its children left is given back before anyone hears of the end, too.
@@ -143,7 +139,6 @@ impl InstanceRunner {
 
     async fn drive(&self, job: &mut FunctionJob, made: &mut MadeForCall) -> Result<u8, CallError> {
         let module = self.module(job.call.entry.wasm).await?;
-        made.module = Some(module.clone());
         job.control.set_started_us(now_us());
         job.host.started();
         let timed = self.meters.started().then(Instant::now);

@@ -12,13 +12,11 @@
 //! | `turn` | what a guest has started and woken on this thread |
 //! | `waker` | whether a guest was woken, and how many wait for a worker |
 //! | `lingering` | the one worker that lingers |
-//! | `visiting` | short calls that need no worker |
 
 mod lingering;
 #[cfg(test)]
 mod tests;
 mod turn;
-mod visiting;
 mod waker;
 
 use std::future::poll_fn;
@@ -33,7 +31,6 @@ use lingering::IdleLookout;
 pub use lingering::ReceiveUntil;
 pub use turn::{CarriedGuests, GuestRun, do_not_linger, offer_woken, others_wait};
 use turn::{GuestQueue, WorkerTurn, runs_to_end};
-pub use visiting::{run_short_call_here, short_calls_here};
 use waker::GuestWaker;
 
 /// How long a task goes on by itself, and how long while other guests wait for a worker.
@@ -55,15 +52,6 @@ impl GuestCarriers {
     /// Says how a worker that lingers reads the network. The first way stays.
     pub fn receive_by(&self, receive: ReceiveUntil) {
         self.lookout.receive_by(receive);
-    }
-
-    /// Keeps a guest for this thread, if [a request here](run_short_call_here) runs it.
-    pub fn keep_for_request(
-        &self,
-        guest: GuestRun,
-        is_short: impl FnOnce() -> bool,
-    ) -> Result<(), GuestRun> {
-        visiting::keep(&self.queue, guest, is_short)
     }
 
     /// Has a guest run: next on this worker, on the one that lingers, or on any. Never waits.

@@ -7,13 +7,12 @@
 //! | `copying` | how long ranges are copied between two of them |
 //! | `budget` | how much there may be |
 //! | `cleaning`, `touched` | how it becomes clean for the next instance |
-//! | `memfd`, `host_pages` | memory that several instances map, and how the host writes much into it |
+//! | `memfd` | memory that several instances map |
 
 pub(super) mod budget;
 pub(super) mod cleaning;
 mod copying;
 pub mod handle;
-pub mod host_pages;
 pub(super) mod mapping;
 pub mod memfd;
 pub(super) mod pins;

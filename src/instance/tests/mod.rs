@@ -13,5 +13,4 @@ mod pinning;
 mod settings;
 mod sharing;
 mod table;
-mod visits;
 mod wasi;

@@ -16,9 +16,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::budget::CopyBudget;
 use super::chunks::LocalChunks;
 use super::metrics::LocalTierMetrics;
-use super::spares::CopyFile;
 use crate::errno::Errno;
-use crate::instance::memory::host_pages::HostPages;
 use crate::instance::memory::memfd::{Memfd, PAGE};
 use crate::instance::quota::MappingPermit;
 use crate::ranges::ByteRanges;
@@ -36,8 +34,6 @@ pub struct LocalCopy {
     pub key: Arc<StateKey>,
     /// Its bytes.
     pub file: Arc<Memfd>,
-    /// Their start in the host's memory, during a first pull into a spare file.
-    pages: Mutex<Option<HostPages>>,
     /// Held while it is synchronised, or written from the host: one at a time.
     pub gate: Arc<tokio::sync::Mutex<()>>,
     len: AtomicU64,
@@ -58,7 +54,7 @@ impl LocalCopy {
     /// A copy with these chunks, in a new file.
     pub fn new(
         key: Arc<StateKey>,
-        (chunks, CopyFile { file, pages }): (LocalChunks, CopyFile),
+        (chunks, file): (LocalChunks, Memfd),
         place: MappingPermit,
         budget: Arc<CopyBudget>,
         meters: Arc<LocalTierMetrics>,
@@ -66,7 +62,6 @@ impl LocalCopy {
         Self {
             key,
             file: Arc::new(file),
-            pages: Mutex::new(pages),
             gate: Arc::default(),
             len: AtomicU64::new(chunks.len()),
             flags: AtomicU8::new(0),
@@ -247,15 +242,7 @@ impl LocalCopy {
 
     /// Writes bytes of the owner's, or of the host's.
     pub fn write(&self, off: u64, bytes: &[u8]) -> Result<(), Errno> {
-        if self.pages.lock().as_ref().is_some_and(|pages| pages.write(off, bytes)) {
-            return Ok(());
-        }
         self.file.write_at(off, bytes).map_err(failed)
-    }
-
-    /// Its first pull is over: gives up the mapping that it had for that.
-    pub fn take_pages(&self) -> Option<HostPages> {
-        self.pages.lock().take()
     }
 
     /// Copies bytes out.

@@ -22,7 +22,6 @@ mod pull;
 mod push;
 mod room;
 mod scan;
-mod spares;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -35,7 +34,6 @@ use std::time::Duration;
 use budget::CopyBudget;
 use metrics::LocalTierMetrics;
 use scan::HashPool;
-use spares::SpareFiles;
 use table::CopyTable;
 use tokio::runtime::Handle;
 use waits::WaitGraph;
@@ -94,7 +92,6 @@ impl LocalTier {
             budget: Arc::new(CopyBudget::new(memory, user_memory)),
             meters: Arc::new(LocalTierMetrics::register()),
             crew: HashPool::new(threads.max(1), runtime.clone()),
-            spares: SpareFiles::new(memory),
             table: CopyTable::default(),
             waits: WaitGraph::default(),
             places: MappingQuota::new(copies),
@@ -159,7 +156,6 @@ struct LocalTierShared {
     budget: Arc<CopyBudget>,
     meters: Arc<LocalTierMetrics>,
     crew: HashPool,
-    spares: Arc<SpareFiles>,
     table: CopyTable,
     waits: WaitGraph,
     /// For copies.

@@ -12,6 +12,7 @@ use super::pull::{self, OverwriteRule, PullRequest};
 use super::table::CopySlot;
 use super::{nearby, scan};
 use crate::errno::Errno;
+use crate::instance::memory::memfd::Memfd;
 use crate::instance::values::{LockMode, MissingValue, ValuePart};
 use crate::net::ReplyBody;
 use crate::state::global::Destination;
@@ -51,7 +52,6 @@ impl CallHoldings {
         }
         let made = self.fetch(&to, &slot, missing, hint).await;
         let copy = self.told(key, None, made)?;
-        copy.take_pages().into_iter().for_each(|pages| self.shared.spares.unmap(pages));
         self.shared.table.put(&slot, copy.clone());
         self.shared.meters.copies(self.shared.table.copies());
         self.asks_for(key, &copy)?;
@@ -111,8 +111,7 @@ impl CallHoldings {
             Err(Errno::NoEnt) => return self.begin(to, slot, missing).await,
             found => found?,
         };
-        let written = begun.as_ref().map_or(0..0, |(wanted, pulled, _)| fetched(wanted, pulled));
-        let copy = self.make_for(slot, LocalChunks::absent(version, len), written).await?;
+        let copy = self.make(slot, LocalChunks::absent(version, len)).await?;
         if let Some((wanted, pulled, body)) = begun {
             self.finish_pull(to, &copy, wanted, (pulled, body)).await?;
         }
@@ -204,19 +203,9 @@ impl CallHoldings {
     }
 
     async fn make(&self, slot: &CopySlot, chunks: LocalChunks) -> Result<Arc<LocalCopy>, Errno> {
-        self.make_for(slot, chunks, 0..0).await
-    }
-
-    /// A new copy into which this range is about to be pulled.
-    async fn make_for(
-        &self,
-        slot: &CopySlot,
-        chunks: LocalChunks,
-        written: Range<u64>,
-    ) -> Result<Arc<LocalCopy>, Errno> {
         let shared = &self.shared;
         let place = shared.place(&slot.key.user).await?;
-        let file = shared.spares.file(written).map_err(|error| {
+        let file = Memfd::new(MAX_VALUE).map_err(|error| {
             tracing::warn!(%error, "no memory for a copy of a value");
             Errno::NoMem
         })?;

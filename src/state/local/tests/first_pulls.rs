@@ -3,7 +3,6 @@
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -12,7 +11,6 @@ use parking_lot::Mutex;
 use super::memory::Memory;
 use super::{MappedValue, TierFixture, call, key, set_part};
 use crate::errno::Errno;
-use crate::id::Name;
 use crate::instance::values::{MissingValue, PushContent, ValuePart};
 use crate::net::ReplyBody;
 use crate::state::global::{Destination, GlobalTier, StateError};
@@ -22,7 +20,6 @@ use crate::wire::state::{
 };
 
 const LEN: usize = (5 << 20) + 77;
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The owner as a node sees it that has a copy of the shard, and a connection that breaks.
 struct OwnerFromNode {
@@ -171,28 +168,5 @@ async fn a_pull_goes_on_where_answers_broke_off() {
         fixture.view.breaks.store(breaks, Ordering::SeqCst);
         let sent = fixture.first_pull().await.unwrap();
         assert!(sent > LEN as u64, "nothing broke off");
-    }
-}
-
-#[tokio::test]
-async fn later_first_pulls_write_into_spare_files_from_the_disk_and_from_the_owner() {
-    let fixture = PullFixture::new();
-    let node = fixture.world.node_over(fixture.view.clone(), (1 << 40, 1 << 40), 16);
-    let (all, until) = (ValuePart { off: 0, len: LEN as u64 }, Instant::now() + PATIENCE);
-    for round in 0..3 {
-        while round > 0 && node.shared.spares.inodes().len() < 2 {
-            assert!(Instant::now() < until, "there are no spares");
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        let spares = node.shared.spares.inodes();
-        let value = call(&node).value("k", MissingValue::Fail, Some(all)).await.unwrap();
-        let inode = rustix::fs::fstat(value.file()).unwrap().st_ino;
-        assert_eq!(spares.contains(&inode), round > 0, "in round {round}");
-        let copy = node.shared.table.find(&key("k")).unwrap().copy().unwrap();
-        assert!(copy.take_pages().is_none(), "it stays mapped");
-        let bytes = MappedValue::part(value, all).await.unwrap().peek();
-        assert!(Some(bytes) == fixture.world.memory.bytes(&key("k")), "other bytes");
-        node.forget_user(&Name::new("tester").unwrap());
-        fixture.view.stored.lock().take_if(|_| round == 1);
     }
 }

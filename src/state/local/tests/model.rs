@@ -11,7 +11,6 @@ use super::super::chunks::LocalChunks;
 use super::super::copy::LocalCopy;
 use super::super::metrics::LocalTierMetrics;
 use super::super::scan::changed;
-use super::super::spares::CopyFile;
 use super::{MappedValue, TierFixture, call, key, set, set_part};
 use crate::instance::memory::memfd::Memfd;
 use crate::instance::quota::MappingQuota;
@@ -156,7 +155,7 @@ async fn what_is_hashed_is_what_is_sent_while_somebody_writes() {
         (Arc::new(CopyBudget::new(1 << 30, 1 << 30)), Arc::new(LocalTierMetrics::register()));
     let chunks = LocalChunks::zeros(None, CHUNK);
     let place = MappingQuota::new(2).take("tester").unwrap();
-    let file = CopyFile::new().unwrap();
+    let file = Memfd::new(crate::wire::state::MAX_VALUE).unwrap();
     let copy = LocalCopy::new(Arc::new(key("k")), (chunks, file), place, budget, meters);
     let stop = Arc::new(AtomicBool::new(false));
     let writer = scribble(copy.file.clone(), stop.clone());
