@@ -223,6 +223,10 @@ pub struct FunctionOptions {
     /// Whether instances may reuse memory pages that the node has wiped itself, which makes starts
     /// faster. If false, all pages are returned to the kernel after each call.
     pub warm_pool: bool,
+    /// Scales how long threads busy-poll before they sleep, from 0 to 1000; at 100 they poll for up
+    /// to 250 µs. A lower value saves CPU time, and increases the latency of remote calls and MPI
+    /// messages. 0 turns busy-polling off.
+    pub busy_poll_percent: u32,
 }
 
 impl Default for FunctionOptions {
@@ -237,6 +241,7 @@ impl Default for FunctionOptions {
             network_rate: 1 << 30,
             threads: true,
             warm_pool: true,
+            busy_poll_percent: 100,
         }
     }
 }

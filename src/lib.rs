@@ -6,6 +6,7 @@ pub mod api;
 pub mod backoff;
 pub mod blobs;
 pub mod budget;
+pub mod busy_poll;
 pub mod call_service;
 pub mod calls;
 pub mod certs;

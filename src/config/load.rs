@@ -170,6 +170,9 @@ impl NodeOptions {
             let why = format!("{percent} is not in 1 to 100");
             return Err(ConfigProblem::new("function.memory_percent", why));
         }
+        if self.function.busy_poll_percent > 1_000 {
+            return Err(ConfigProblem::new("function.busy_poll_percent", "must be at most 1000"));
+        }
         if self.monitor.otlp_percent > 100 {
             return Err(ConfigProblem::new("monitor.otlp_percent", "0 to 100 are allowed"));
         }
@@ -331,7 +334,7 @@ mod tests {
         let mut good = NodeOptions::default();
         good.files.s3 = s3(|_| {});
         assert_eq!(good.validate(), Ok(()));
-        let cases: [(&str, Spoil); 12] = [
+        let cases: [(&str, Spoil); 13] = [
             ("files.scrub_rate", |o| o.files.scrub_rate = 0),
             ("files.s3.bucket", |o| o.files.s3 = Some(S3Options::default())),
             ("files.s3.prefix", |o| o.files.s3 = s3(|s3| s3.prefix = "a/../b".to_owned())),
@@ -349,6 +352,7 @@ mod tests {
             ("consensus.tick", |o| o.consensus.tick = Duration::ZERO),
             ("consensus.session", |o| o.consensus.session = o.consensus.tick * 9),
             ("function.memory_percent", |o| o.function.memory_percent = 101),
+            ("function.busy_poll_percent", |o| o.function.busy_poll_percent = 1_001),
             ("gateway.requests", |o| o.gateway.requests = 0),
         ];
         for (field, spoil) in cases {

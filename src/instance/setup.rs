@@ -19,6 +19,7 @@ use super::state::InstanceState;
 use super::turns::LongCallTurns;
 use super::{Functions, ModuleSource, threads};
 use crate::budget::ByteBudget;
+use crate::busy_poll::BusyPoll;
 use crate::config::FunctionOptions;
 use crate::instance::host;
 use crate::telemetry::memory;
@@ -118,6 +119,7 @@ impl Functions {
         extend: impl Fn(&mut Linker<InstanceState>) -> wasmtime::Result<()>,
     ) -> Result<Self, FunctionStartError> {
         let FunctionSetup { options, dir, source, control, imports } = setup;
+        BusyPoll::configure(options.busy_poll_percent);
         let workers = worker_count(&options);
         let instances = instance_count(&options);
         let failed = |error| FunctionStartError::Engine { instances, error };

@@ -5,14 +5,11 @@
 use std::time::{Duration, Instant};
 
 use super::engine::RankEndpoint;
+use crate::busy_poll::{BusyPoll, YIELD_INTERVAL};
 use crate::instance::{others_wait, yield_now};
 
-/// A program that comes back within this time has nothing else to do.
-const AT_ONCE: Duration = Duration::from_micros(2);
-/// How long such a test reads the network.
-const LISTEN: Duration = Duration::from_micros(4);
-/// How often other threads are offered the core.
-const OFFER_EVERY: Duration = Duration::from_micros(20);
+/// A gap shorter than this between two tests, or across a yield, means that nothing else ran.
+const IDLE_GAP: Duration = Duration::from_micros(2);
 /// Who keeps the core for this long when it is offered computes, and is not passing on a message.
 const COMPUTES: Duration = Duration::from_millis(1);
 
@@ -43,8 +40,9 @@ impl RankPolling {
         if !endpoint.is_spread() {
             return;
         }
-        if self.tested.is_some_and(|tested| now - tested < AT_ONCE) {
-            endpoint.listen(if others_wait() { now } else { now + LISTEN });
+        let limit = BusyPoll::current().probe();
+        if !limit.is_zero() && self.tested.is_some_and(|tested| now - tested < IDLE_GAP) {
+            endpoint.listen(if others_wait() { now } else { now + limit });
         }
         self.tested = Some(Instant::now());
     }
@@ -58,11 +56,11 @@ impl RankPolling {
         }
         std::thread::yield_now();
         let away = before.elapsed();
-        let keeps = match away >= AT_ONCE {
+        let keeps = match away >= IDLE_GAP {
             true if away >= COMPUTES => away / 4,
             // Others want the core.
             true => Duration::ZERO,
-            false => OFFER_EVERY,
+            false => YIELD_INTERVAL,
         };
         self.keeps_core = Some(before + away + keeps);
     }

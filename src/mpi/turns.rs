@@ -7,12 +7,12 @@
 
 use std::cell::Cell;
 use std::task::Waker;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use tokio::runtime::Handle;
 
-/// Between two calls, this is long: about what it takes to wake an idle worker.
-const LONG: Duration = Duration::from_micros(30);
+use crate::busy_poll::WAKE_UP;
+
 /// After so many calls without one, a long computation is not expected any more.
 const MEMORY: u8 = 8;
 
@@ -52,7 +52,7 @@ impl RankTurn {
     /// A call begins.
     pub fn begins(&mut self) {
         if let Some(left) = self.left.take() {
-            let long = left.elapsed() >= LONG;
+            let long = left.elapsed() >= WAKE_UP;
             self.computes = if long { MEMORY } else { self.computes.saturating_sub(1) };
         }
     }
@@ -147,7 +147,10 @@ mod tests {
             turn.ends(&workers);
             let begun = Instant::now();
             while !ran.load(Ordering::Acquire) {
-                assert!(begun.elapsed() < Duration::from_secs(20), "it waits for its waker");
+                assert!(
+                    begun.elapsed() < std::time::Duration::from_secs(20),
+                    "it waits for its waker"
+                );
                 std::thread::yield_now();
             }
         });

@@ -2,18 +2,12 @@
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use parking_lot::Mutex;
 
 use super::turn::GuestRun;
-use crate::instance::spin::SpinHistory;
-
-/// How long a worker lingers. A call to a near node that still sleeps must fit, or two nodes would
-/// never both linger.
-const LINGER: Duration = Duration::from_micros(250);
-/// How often it offers its core: the thread that it waits for may be on the same one.
-const OFFER_EVERY: Duration = Duration::from_micros(10);
+use crate::busy_poll::{BusyPoll, PollBackoff, YIELD_INTERVAL};
 
 /// Reads the network on this thread until the time, or until the function says that it is done;
 /// returns whether it did.
@@ -23,7 +17,7 @@ pub type ReceiveUntil = Box<dyn Fn(Instant, &mut dyn FnMut() -> bool) -> bool + 
 #[derive(Default)]
 pub struct IdleLookout {
     receive: OnceLock<ReceiveUntil>,
-    history: SpinHistory,
+    backoff: PollBackoff,
     manned: Mutex<()>,
     /// Whether it looks at this moment; cleared under the lock of `given`.
     takes: AtomicBool,
@@ -56,13 +50,13 @@ impl IdleLookout {
         has_work: impl Fn() -> bool,
         others_wait: impl Fn() -> bool,
     ) -> Option<GuestRun> {
-        let _manned = self.manned.try_lock().filter(|_| self.history.is_good())?;
+        let _manned = self.manned.try_lock().filter(|_| self.backoff.should_poll())?;
         let is_over = || has_work() || others_wait();
         let mut now = Instant::now();
-        let until = now + LINGER;
+        let until = now + BusyPoll::current().remote();
         let mut given = None;
         while now < until {
-            given = self.look_until(now + OFFER_EVERY, &is_over);
+            given = self.look_until(until.min(now + YIELD_INTERVAL), &is_over);
             if given.is_some() || is_over() {
                 break;
             }
@@ -70,7 +64,7 @@ impl IdleLookout {
             std::thread::yield_now();
             now = Instant::now();
         }
-        self.history.was(now >= until || (given.is_none() && !has_work()));
+        self.backoff.record(now < until && (given.is_some() || has_work()));
         given
     }
 

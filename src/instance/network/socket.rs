@@ -17,6 +17,7 @@ use tokio::net::{TcpStream, UdpSocket};
 use super::errors::of_io;
 use super::rules::NetworkProtocol;
 use super::usage::{BytePace, NetworkMetrics};
+use crate::busy_poll::BusyPoll;
 use crate::instance::quota::MappingPermit;
 
 /// Most bytes received at once: no datagram is longer.
@@ -25,12 +26,6 @@ const MAX_RECEIVED: usize = 64 << 10;
 const MAX_TURNS: u32 = 16;
 /// That long.
 const REST: Duration = Duration::from_millis(1);
-
-/// An answer that takes no longer is waited for on the guest's own thread: waking it by another one would take as
-/// long again.
-const AT_ONCE: Duration = Duration::from_micros(40);
-/// An answer that took no longer means that the next one may come at once: that other way is in it.
-const SOON: Duration = Duration::from_micros(150);
 
 /// What a socket is asked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -213,7 +208,7 @@ impl GuestSocket {
     /// Waits for bytes on this thread, for a moment, if the last ones came soon; whether some came.
     pub fn comes_at_once(&self) -> bool {
         let comes = self.is_quick.load(Ordering::Relaxed)
-            && self.poll(SocketEvent::Readable, AT_ONCE).is_ok();
+            && self.poll(SocketEvent::Readable, BusyPoll::current().local()).is_ok();
         self.is_quick.store(comes, Ordering::Relaxed);
         comes
     }
@@ -224,7 +219,8 @@ impl GuestSocket {
         let begin = Instant::now();
         let receive = || self.receive_now(most, peeks);
         let received = self.when(SocketEvent::Readable, limit, receive).await;
-        self.is_quick.store(begin.elapsed() < SOON, Ordering::Relaxed);
+        // This wait included wake-ups, which the next one would not need.
+        self.is_quick.store(begin.elapsed() < BusyPoll::current().remote(), Ordering::Relaxed);
         received
     }
 

@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 use tracing::Instrument;
 
 use super::run_queue::RunQueue;
+use crate::busy_poll::BusyPoll;
 use crate::instance::carrier::{GuestCarriers, others_wait};
 use crate::instance::count::TICK;
 use crate::instance::job::{CallControl, CallHost, ticks};
@@ -26,8 +27,6 @@ use crate::instance::turns::{
 
 /// A lane that has run this long has had its slice: a thread that computes stops at the next tick, at any moment.
 const SLICE: Duration = TICK.checked_div(2).unwrap();
-/// How long a lane looks for a thread while another one runs: about what it takes to wake a sleeping worker.
-const SEARCH: Duration = Duration::from_micros(50);
 /// Numbers of threads are below this, as wasi-threads says. The first thread has 0.
 const MAX_ID: u32 = 1 << 29;
 
@@ -246,7 +245,7 @@ impl ThreadScheduler {
         last: Option<u32>,
         used: &mut Duration,
     ) -> Option<(u32, ThreadTask)> {
-        let mut begun = None;
+        let (mut begun, limit) = (None, BusyPoll::current().local());
         loop {
             let mut state = self.state.lock();
             let found = if state.stopped { None } else { state.queue.take(last) };
@@ -257,13 +256,13 @@ impl ThreadScheduler {
                 self.staff(state);
                 return found;
             }
-            if state.stopped || state.queue.running() == 0 || searched >= SEARCH {
+            if state.stopped || state.queue.running() == 0 || searched >= limit {
                 state.end_lane(*used + searched);
                 return None;
             }
             drop(state);
             let begun = begun.get_or_insert_with(Instant::now);
-            while !self.has_ready() && begun.elapsed() < SEARCH {
+            while !self.has_ready() && begun.elapsed() < limit {
                 std::hint::spin_loop();
             }
         }

@@ -9,14 +9,10 @@ use std::time::{Duration, Instant};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
 
 use super::world::{LocalRank, RankWorld};
+use crate::busy_poll::{BusyPoll, YIELD_INTERVAL};
 use crate::instance::offer_woken;
 use crate::net::PacketReceiver;
 
-/// How long a rank spins before it offers its core to other threads, and again between offers
-/// while it reads the network.
-const SPIN: Duration = Duration::from_micros(20);
-/// How long it spins in all. Where cores are virtual, this costs less than to sleep and wake up.
-const SPIN_YIELDING: Duration = Duration::from_micros(200);
 /// Looks between two checks of the clock.
 const LOOKS_PER_CHECK: u32 = 24;
 /// How often a worker may move to another core: there may be no free one.
@@ -45,7 +41,7 @@ impl<'a> RankSpinner<'a> {
     /// Spins until `done` says so, as long as a running rank may need to send; returns whether it did.
     pub fn until(&self, mut done: impl FnMut() -> bool) -> bool {
         let found = looks(&mut done) || self.for_long(&mut done);
-        self.world.has_spun(!found);
+        self.world.poll_backoff.record(found);
         found
     }
 
@@ -67,13 +63,14 @@ impl<'a> RankSpinner<'a> {
     }
 
     fn for_long(&self, done: &mut impl FnMut() -> bool) -> bool {
-        let begun = Instant::now();
-        let between_offers = if self.packets.is_some() { SPIN } else { Duration::ZERO };
-        let mut found = self.look_until(begun + SPIN, done);
-        while !found && begun.elapsed() < SPIN_YIELDING {
+        let (begun, limit) = (Instant::now(), BusyPoll::current().remote());
+        let interval = YIELD_INTERVAL.min(limit);
+        let between_offers = if self.packets.is_some() { interval } else { Duration::ZERO };
+        let mut found = self.look_until(begun + interval, done);
+        while !found && begun.elapsed() < limit {
             if self.world.shares_core(self.place) {
                 self.place.core.store(0, Ordering::Relaxed);
-                found = leave_core() && self.look_until(Instant::now() + SPIN, done);
+                found = leave_core() && self.look_until(Instant::now() + interval, done);
                 break;
             }
             std::thread::yield_now();

@@ -15,8 +15,9 @@ use super::mailbox::{LockedInbox, RankMailbox};
 use super::remote_ranks::RemoteRanks;
 use super::{RankRequest, RequestStatus, SendTarget, copy};
 use crate::actor::{catch_panic, panic_text};
+use crate::busy_poll::PollBackoff;
 use crate::id::{CallId, NodeId};
-use crate::instance::{CallControl, SpinHistory};
+use crate::instance::CallControl;
 use crate::mpi::coll::meeting::Meetings;
 use crate::mpi::constants as c;
 use crate::wire::mpi::WorldId;
@@ -37,7 +38,7 @@ pub struct RankWorld {
     /// Whether it has ranks on other nodes.
     pub(super) spread: bool,
     /// Whether spinning is worth it.
-    spin: SpinHistory,
+    pub(super) poll_backoff: PollBackoff,
     /// The way to other nodes; a world without has all ranks here.
     pub(super) remote: Option<RemoteRanks>,
     /// Where ranks of this node meet for collectives.
@@ -128,7 +129,6 @@ impl RankWorld {
         let places = nodes.iter().map(|_| Arc::default()).collect();
         let (trouble, fate) = (AtomicBool::new(false), Mutex::default());
         let meetings = Meetings::default();
-        let spin = SpinHistory::default();
         Self {
             id,
             me,
@@ -136,7 +136,7 @@ impl RankWorld {
             places,
             lively,
             spread,
-            spin,
+            poll_backoff: PollBackoff::default(),
             remote,
             meetings,
             trouble,
@@ -165,7 +165,7 @@ impl RankWorld {
 
     /// Whether a rank here should spin before it sleeps: all can run at once, and it is worth it.
     pub(super) fn may_spin(&self) -> bool {
-        self.lively && self.spin.is_good()
+        self.lively && self.poll_backoff.should_poll()
     }
 
     /// Whether another rank here spins for long on the same core as this one. Then each keeps the
@@ -176,11 +176,6 @@ impl RankWorld {
         self.places_here().any(|(_, other)| {
             !Arc::ptr_eq(place, other) && other.core.load(Ordering::Relaxed) == core
         })
-    }
-
-    /// Notes whether a spin was in vain.
-    pub(super) fn has_spun(&self, in_vain: bool) {
-        self.spin.was(in_vain);
     }
 
     /// Moves all messages from rings to inboxes: who hears next that a rank sends no more must
