@@ -124,7 +124,8 @@ pub struct NodeOptions {
     /// Calls and records.
     pub calls: CallOptions,
     /// Blobs.
-    pub files: FileOptions,
+    #[serde(alias = "files")]
+    pub blobs: BlobOptions,
     /// Values.
     pub state: StateOptions,
     /// HTTP.
@@ -312,7 +313,7 @@ impl Default for CallOptions {
 /// Settings of the blob store.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
-pub struct FileOptions {
+pub struct BlobOptions {
     /// Copies of a blob, or as many as there are nodes.
     pub copies: usize,
     /// Bytes of blobs cached that need not be here.
@@ -336,7 +337,7 @@ pub struct FileOptions {
     pub s3: Option<S3Options>,
 }
 
-impl Default for FileOptions {
+impl Default for BlobOptions {
     fn default() -> Self {
         Self {
             copies: 3,

@@ -191,7 +191,7 @@ impl BlobBucket {
         let (text, keys) = (short(&whole), &self.keys);
         BucketFailure::Is(match error {
             Error::NotFound { .. } if text.contains("NoSuchBucket") => {
-                self.error("there is no such bucket: make it, or correct files.s3.bucket")
+                self.error("there is no such bucket: make it, or correct blobs.s3.bucket")
             }
             Error::NotFound { .. } => return BucketFailure::NoObject,
             // It knows the keys, and who has them may not do this.
@@ -202,7 +202,7 @@ impl BlobBucket {
                 self.error(&format!("it refuses the keys in {keys}: {text}"))
             }
             _ if whole.contains("ExpiredToken") => self.error(&format!(
-                "the temporary keys in {keys} have ended; those in a file that files.s3.keys_file \
+                "the temporary keys in {keys} have ended; those in a file that blobs.s3.keys_file \
                  names can be replaced while nodes run: {text}"
             )),
             _ => BlobError::Unavailable(format!("{}: {text}", self.name)),

@@ -48,7 +48,7 @@ impl Keys {
     fn from(get: impl Fn(&str) -> Option<String>) -> Result<Self, BlobError> {
         let need = |name| {
             get(name).ok_or_else(|| {
-                let why = "is not set in this node's environment: the bucket of options [files.s3] \
+                let why = "is not set in this node's environment: the bucket of options [blobs.s3] \
                            needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a `keys_file`";
                 BlobError::Bucket(format!("{name} {why}"))
             })
@@ -95,7 +95,7 @@ impl CredentialProvider for KeyFile {
 }
 
 fn read(path: &Path) -> Result<AwsCredential, String> {
-    let failed = |why: &str| format!("{} (files.s3.keys_file): {why}", path.display());
+    let failed = |why: &str| format!("{} (blobs.s3.keys_file): {why}", path.display());
     let text = text::read(path, MAX_FILE).map_err(|error| failed(&error.to_string()))?;
     parse(&text).map_err(|missing| {
         failed(&format!("{missing} is not in it, before any section or in the section [default]"))
@@ -165,7 +165,7 @@ mod tests {
         let Err(error) = Keys::find(&options, &Handle::current()) else {
             panic!("there is no file")
         };
-        assert!(error.to_string().contains("files.s3.keys_file"), "{error}");
+        assert!(error.to_string().contains("blobs.s3.keys_file"), "{error}");
         write("aws_session_token = one");
         let keys = Keys::find(&options, &Handle::current()).unwrap();
         for (token, now) in [("aws_session_token = two", Some("two")), ("", None)] {

@@ -16,7 +16,7 @@ use super::index::{BlobIndex, BlobRole};
 use super::locks::BlobLocks;
 use super::metrics;
 use super::space::{PendingWrite, SpaceAnswer};
-use crate::config::FileOptions;
+use crate::config::BlobOptions;
 use crate::id::BlobHash;
 
 /// Most lost blobs remembered: those beyond are made again by the nodes that have them.
@@ -46,7 +46,7 @@ impl LocalBlobs {
     pub async fn open(
         dir: PathBuf,
         role_of: BlobRoleOf,
-        options: &FileOptions,
+        options: &BlobOptions,
         runtime: Handle,
     ) -> Result<Self, BlobError> {
         let (disk, found) = BlobDisk::open(dir, options.reserve_bytes, runtime).await?;

@@ -58,7 +58,7 @@ use bytes::Bytes;
 pub use members::BlobNodes;
 pub use round::MissingCopies;
 
-use crate::config::FileOptions;
+use crate::config::BlobOptions;
 use crate::id::{BlobHash, NodeId};
 use crate::net::{Net, ServiceId};
 use bucket::BlobBucket;
@@ -123,7 +123,7 @@ pub struct BlobSetup {
     /// Where its blobs are; made when missing.
     pub dir: PathBuf,
     /// Copies and cache.
-    pub options: FileOptions,
+    pub options: BlobOptions,
     /// The connections, not opened yet.
     pub net: Net,
     /// The members of the cluster that keep blobs; looked at all the time.
@@ -172,7 +172,7 @@ impl Blobs {
     async fn over(
         store: Arc<BlobStore>,
         server: BlobServer,
-        options: &FileOptions,
+        options: &BlobOptions,
     ) -> Result<Self, BlobError> {
         let scrub = ScrubHandle::start(store.clone(), options).await?;
         Ok(Self { place: BlobPlace::Nodes(store, server), scrub })

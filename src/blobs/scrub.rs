@@ -14,7 +14,7 @@ use super::disk::CheckedFile;
 use super::store::BlobSource;
 use super::{BlobError, metrics};
 use crate::actor::Supervised;
-use crate::config::FileOptions;
+use crate::config::BlobOptions;
 use crate::id::BlobHash;
 
 /// Longest wait from the start to the first reading: nodes that are started often are to get to it.
@@ -37,7 +37,7 @@ impl ScrubHandle {
     /// Starts it.
     pub async fn start(
         source: Arc<dyn BlobSource>,
-        options: &FileOptions,
+        options: &BlobOptions,
     ) -> Result<Self, BlobError> {
         let (rate, period) = (options.scrub_rate, options.scrub_period);
         let make = move || ScrubActor { source: source.clone(), rate, period };

@@ -16,7 +16,7 @@ use super::local::LocalBlobs;
 use super::locks::BlobLocks;
 use super::store::{self, BlobSource, FETCHES, PUTS};
 use super::{BlobError, metrics};
-use crate::config::FileOptions;
+use crate::config::BlobOptions;
 use crate::id::BlobHash;
 
 /// The blob store of one node over a bucket.
@@ -34,7 +34,7 @@ impl BucketStore {
     pub async fn start(
         bucket: BlobBucket,
         dir: PathBuf,
-        options: &FileOptions,
+        options: &BlobOptions,
         runtime: Handle,
     ) -> Result<Self, BlobError> {
         Ok(Self {

@@ -65,7 +65,7 @@ impl DiskSpace {
         }
         let why = format!(
             "{} MiB of the disk with {} are free, and {} are held back for the node itself (option \
-             files.reserve_bytes)",
+             blobs.reserve_bytes)",
             free >> 20,
             self.dir.display(),
             self.reserve >> 20,

@@ -23,7 +23,7 @@ use super::round::RepairRounds;
 use super::transfer::{self, TransferBudget};
 use super::transfer_error::TransferError;
 use super::{BlobError, MAX_BLOB, metrics};
-use crate::config::FileOptions;
+use crate::config::BlobOptions;
 use crate::id::{BlobHash, NodeId};
 
 /// Puts under way at once; more wait. Each holds its bytes until its last copy is made.
@@ -60,7 +60,7 @@ impl BlobStore {
     pub async fn start(
         members: BlobMembers,
         dir: PathBuf,
-        options: &FileOptions,
+        options: &BlobOptions,
         remote: Arc<dyn RemoteBlobs>,
         runtime: Handle,
     ) -> Result<Arc<Self>, BlobError> {

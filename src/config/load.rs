@@ -138,8 +138,14 @@ impl NodeOptions {
     /// The same, with the file's text: a pipe cannot be read again for it.
     pub fn load_with_text(path: &Path) -> Result<(Self, String), ConfigError> {
         let text = read_text(path)?;
-        let options: Self = parse(path, &text)?;
         let invalid = |problem| ConfigError::Invalid { path: path.to_owned(), problem };
+        let tables: toml::Table = parse(path, &text)?;
+        if tables.contains_key("blobs") && tables.contains_key("files") {
+            let why =
+                "is an alias of `blobs`, and a file cannot use both; move its keys to `blobs`";
+            return Err(invalid(ConfigProblem::new("files", why)));
+        }
+        let options: Self = parse(path, &text)?;
         options.validate().map_err(invalid)?;
         Ok((options, text))
     }
@@ -184,7 +190,7 @@ impl NodeOptions {
             let why = format!("`{wrong}` is not a host name or address; omit the scheme and port");
             return Err(ConfigProblem::new("gateway.allowed_hosts", why));
         }
-        if let Some(s3) = &self.files.s3 {
+        if let Some(s3) = &self.blobs.s3 {
             s3.validate()?;
         }
         for (field, value) in self.counts() {
@@ -205,9 +211,9 @@ impl NodeOptions {
             ("scheduler.report", u64::from(!self.scheduler.report.is_zero())),
             ("calls.depth", u64::from(self.calls.depth)),
             ("calls.records", self.calls.records as u64),
-            ("files.copies", self.files.copies as u64),
-            ("files.scrub_rate", self.files.scrub_rate),
-            ("files.scrub_period", u64::from(!self.files.scrub_period.is_zero())),
+            ("blobs.copies", self.blobs.copies as u64),
+            ("blobs.scrub_rate", self.blobs.scrub_rate),
+            ("blobs.scrub_period", u64::from(!self.blobs.scrub_period.is_zero())),
             ("state.log_bytes", self.state.log_bytes),
             ("state.threads", self.state.threads as u64),
             ("state.patience_ms", self.state.patience_ms),
@@ -224,20 +230,20 @@ impl S3Options {
         let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '.';
         if !(3..=63).contains(&self.bucket.len()) || !self.bucket.chars().all(plain) {
             let why = "3 to 63 lower case letters, digits, `-` and `.` are allowed";
-            return Err(ConfigProblem::new("files.s3.bucket", why));
+            return Err(ConfigProblem::new("blobs.s3.bucket", why));
         }
         let plain = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
         if !self.prefix.chars().all(plain) || self.prefix.split('/').any(|part| part == "..") {
             let why = "letters, digits, `-`, `_`, `.` and `/` are allowed";
-            return Err(ConfigProblem::new("files.s3.prefix", why));
+            return Err(ConfigProblem::new("blobs.s3.prefix", why));
         }
         if self.region.is_empty() {
             let why = "a name is needed; `us-east-1` will do for a service without regions";
-            return Err(ConfigProblem::new("files.s3.region", why));
+            return Err(ConfigProblem::new("blobs.s3.region", why));
         }
         if self.keys_file.as_ref().is_some_and(|file| file.is_relative()) {
             let why = "the whole path is needed, from `/` on";
-            return Err(ConfigProblem::new("files.s3.keys_file", why));
+            return Err(ConfigProblem::new("blobs.s3.keys_file", why));
         }
         let why = match self.endpoint.as_deref() {
             Some(url) if url.starts_with("http://") && !self.allow_http => {
@@ -248,7 +254,7 @@ impl S3Options {
             }
             _ => return Ok(()),
         };
-        Err(ConfigProblem::new("files.s3.endpoint", why))
+        Err(ConfigProblem::new("blobs.s3.endpoint", why))
     }
 }
 
@@ -332,21 +338,21 @@ mod tests {
             Some(options)
         }
         let mut good = NodeOptions::default();
-        good.files.s3 = s3(|_| {});
+        good.blobs.s3 = s3(|_| {});
         assert_eq!(good.validate(), Ok(()));
         let cases: [(&str, Spoil); 13] = [
-            ("files.scrub_rate", |o| o.files.scrub_rate = 0),
-            ("files.s3.bucket", |o| o.files.s3 = Some(S3Options::default())),
-            ("files.s3.prefix", |o| o.files.s3 = s3(|s3| s3.prefix = "a/../b".to_owned())),
-            ("files.s3.region", |o| o.files.s3 = s3(|s3| s3.region.clear())),
-            ("files.s3.keys_file", |o| {
-                o.files.s3 = s3(|s3| s3.keys_file = Some("credentials".into()));
+            ("blobs.scrub_rate", |o| o.blobs.scrub_rate = 0),
+            ("blobs.s3.bucket", |o| o.blobs.s3 = Some(S3Options::default())),
+            ("blobs.s3.prefix", |o| o.blobs.s3 = s3(|s3| s3.prefix = "a/../b".to_owned())),
+            ("blobs.s3.region", |o| o.blobs.s3 = s3(|s3| s3.region.clear())),
+            ("blobs.s3.keys_file", |o| {
+                o.blobs.s3 = s3(|s3| s3.keys_file = Some("credentials".into()));
             }),
-            ("files.s3.endpoint", |o| {
-                o.files.s3 = s3(|s3| s3.endpoint = Some("http://127.0.0.1:9".to_owned()));
+            ("blobs.s3.endpoint", |o| {
+                o.blobs.s3 = s3(|s3| s3.endpoint = Some("http://127.0.0.1:9".to_owned()));
             }),
-            ("files.s3.endpoint", |o| {
-                o.files.s3 = s3(|s3| s3.endpoint = Some("127.0.0.1:9".to_owned()));
+            ("blobs.s3.endpoint", |o| {
+                o.blobs.s3 = s3(|s3| s3.endpoint = Some("127.0.0.1:9".to_owned()));
             }),
             ("net.keep_alive", |o| o.net.keep_alive = o.net.silence / 3),
             ("consensus.tick", |o| o.consensus.tick = Duration::ZERO),
@@ -360,6 +366,22 @@ mod tests {
             spoil(&mut options);
             assert_eq!(options.validate().unwrap_err().field, field);
         }
+    }
+
+    #[test]
+    fn files_is_an_alias_of_blobs() {
+        let dir = tempfile::tempdir().unwrap();
+        let load = |text: &str| {
+            let path = dir.path().join("options.toml");
+            std::fs::write(&path, text).unwrap();
+            NodeOptions::load(&path)
+        };
+        let text = "[blobs]\ncopies = 2\n[blobs.s3]\nbucket = \"modules\"\n";
+        let options = load(text).unwrap();
+        assert_eq!(options.blobs.copies, 2);
+        assert_eq!(load(&text.replace("blobs", "files")).unwrap(), options);
+        let error = load(&text.replace("blobs.s3", "files.s3")).unwrap_err();
+        assert!(error.to_string().contains("alias of `blobs`"), "{error}");
     }
 
     #[test]

@@ -10,7 +10,7 @@ use super::NodeOptions;
 /// One key of an options file.
 #[derive(Debug, Serialize)]
 pub struct SettingReference {
-    /// With its tables, as in `files.s3.bucket`.
+    /// With its tables, as in `blobs.s3.bucket`.
     pub key: String,
     /// Its value where a file does not name it, if it has one.
     pub default: Option<Value>,
@@ -23,6 +23,11 @@ pub fn settings() -> Vec<SettingReference> {
     let inlined = SchemaSettings::default().with(|settings| settings.inline_subschemas = true);
     let schema = inlined.into_generator().into_root_schema_for::<NodeOptions>();
     let mut found = below("", schema.as_value());
+    for setting in &mut found {
+        if let Some(name) = setting.key.strip_prefix("blobs.") {
+            setting.meaning += &format!(" Alias: `files.{name}`.");
+        }
+    }
     found.sort_by(|a, b| a.key.cmp(&b.key));
     found
 }

@@ -302,7 +302,7 @@ async fn components(
     let blobs = Blobs::start(BlobSetup {
         me,
         dir: dir.join(BLOBS_DIR),
-        options: options.files.clone(),
+        options: options.blobs.clone(),
         net: net.clone(),
         nodes: Arc::new(move || {
             members.members().into_iter().filter(|m| !m.draining).map(|m| m.node).collect()

@@ -104,7 +104,7 @@ fn nodes_that_keep_blobs_in_a_bucket_work_on_without_it() {
 
 fn s3_options(bucket: &str) -> String {
     let endpoint = std::env::var(ENDPOINT).expect("the endpoint");
-    format!("[files.s3]\nbucket = \"{bucket}\"\nendpoint = \"{endpoint}\"\nallow_http = true\n")
+    format!("[blobs.s3]\nbucket = \"{bucket}\"\nendpoint = \"{endpoint}\"\nallow_http = true\n")
 }
 
 #[test]
@@ -229,7 +229,7 @@ fn on_a_full_disk() {
     };
     assert!(stored >= 1, "{refused:?}");
     assert_eq!((refused.status, &*refused.code()), (507, "FAASM_EFULL"), "{}", refused.text());
-    assert!(refused.text().contains("files.reserve_bytes"), "{}", refused.text());
+    assert!(refused.text().contains("blobs.reserve_bytes"), "{}", refused.text());
     let disk = rustix::fs::statvfs(cluster.dir()).expect("the disk");
     assert!(disk.f_bavail * disk.f_frsize > reserve / 2, "the reserve was used up");
 

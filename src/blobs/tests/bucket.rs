@@ -20,7 +20,7 @@ use crate::blobs::BlobError;
 use crate::blobs::bucket::BlobBucket;
 use crate::blobs::keys::Keys;
 use crate::blobs::shared::BucketStore;
-use crate::config::{FileOptions, S3Options};
+use crate::config::{BlobOptions, S3Options};
 use crate::id::BlobHash;
 
 /// A node over a bucket that is in memory.
@@ -30,7 +30,7 @@ async fn node(bucket: &Arc<InMemory>) -> (Arc<BucketStore>, TempDir) {
     let shared = BucketStore::start(
         bucket,
         dir.path().to_owned(),
-        &FileOptions::default(),
+        &BlobOptions::default(),
         Handle::current(),
     )
     .await;
@@ -104,7 +104,7 @@ async fn a_service_that_cannot_be_reached_is_named_and_costs_no_longer_than_allo
     let shared = BucketStore::start(
         bucket,
         dir.path().to_owned(),
-        &FileOptions::default(),
+        &BlobOptions::default(),
         Handle::current(),
     )
     .await;

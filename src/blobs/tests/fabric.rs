@@ -20,7 +20,7 @@ use crate::blobs::serve::BlobServer;
 use crate::blobs::store::BlobStore;
 use crate::blobs::transfer_error::TransferError;
 use crate::blobs::{BlobPlace, Blobs};
-use crate::config::FileOptions;
+use crate::config::BlobOptions;
 use crate::id::{BlobHash, Incarnation, NodeId};
 use crate::net::{Peer, PeerStatus, PeerTable, RequestError, SendError};
 use crate::wire::blobs::{BlobBulk, HaveBlobs, LackingBlobs};
@@ -178,17 +178,17 @@ pub struct FabricCluster {
     pub blobs: BTreeMap<NodeId, Blobs>,
     /// The members, as all nodes know them at once.
     pub members: Arc<Mutex<Vec<NodeId>>>,
-    options: FileOptions,
+    options: BlobOptions,
     dir: TempDir,
 }
 
 impl FabricCluster {
     /// `count` nodes, n1 first.
     pub async fn start(count: u64) -> Self {
-        Self::with_options(count, FileOptions::default()).await
+        Self::with_options(count, BlobOptions::default()).await
     }
 
-    pub async fn with_options(count: u64, options: FileOptions) -> Self {
+    pub async fn with_options(count: u64, options: BlobOptions) -> Self {
         let mut cluster = Self {
             fabric: TestFabric::default(),
             blobs: BTreeMap::new(),

@@ -6,7 +6,7 @@ use tokio::runtime::Handle;
 use super::fabric::{FabricCluster, blob, soon};
 use crate::blobs::BlobError;
 use crate::blobs::disk::{BlobDisk, WriteDurability};
-use crate::config::FileOptions;
+use crate::config::BlobOptions;
 use crate::id::{BlobHash, NodeId};
 
 const N1: NodeId = NodeId(1);
@@ -40,7 +40,7 @@ fn on_a_small_disk(test: &str) {
 
 /// A cluster of whose nodes those given are on the small disk.
 async fn cluster(nodes: u64, small: &[NodeId], reserve: u64) -> FabricCluster {
-    let options = FileOptions { reserve_bytes: reserve, ..FileOptions::default() };
+    let options = BlobOptions { reserve_bytes: reserve, ..BlobOptions::default() };
     let mut cluster = FabricCluster::with_options(nodes, options).await;
     for id in small {
         cluster.down(*id).await;

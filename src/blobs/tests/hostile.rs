@@ -11,7 +11,7 @@ use crate::blobs::local::LocalBlobs;
 use crate::blobs::remote::RemoteStream;
 use crate::blobs::serve::BlobServer;
 use crate::blobs::transfer::{TransferBudget, receive_reply, send_reply};
-use crate::config::FileOptions;
+use crate::config::BlobOptions;
 use crate::id::{BlobHash, NodeId};
 use crate::wire::blobs::{BlobBulk, BulkReply, HaveBlobs, MAX_HAVE};
 use crate::wire::encode;
@@ -24,7 +24,7 @@ async fn server(patience: Duration) -> (BlobServer, LocalBlobs, tempfile::TempDi
     let dir = tempfile::tempdir().unwrap();
     let roles = Arc::new(|_: &BlobHash| BlobRole::Target);
     let local =
-        LocalBlobs::open(dir.path().to_owned(), roles, &FileOptions::default(), Handle::current())
+        LocalBlobs::open(dir.path().to_owned(), roles, &BlobOptions::default(), Handle::current())
             .await
             .unwrap();
     (BlobServer::new(local.clone(), patience), local, dir)

@@ -8,14 +8,14 @@ use tokio::task::JoinHandle;
 
 use super::fabric::{FabricCluster, blob, soon, until};
 use crate::blobs::{BlobError, Blobs, transfer};
-use crate::config::FileOptions;
+use crate::config::BlobOptions;
 use crate::id::{BlobHash, NodeId};
 
 /// A cluster that caches nothing, so that only kept copies count.
 async fn cluster(nodes: u64, copies: usize) -> FabricCluster {
     FabricCluster::with_options(
         nodes,
-        FileOptions { copies, cache_bytes: 0, ..FileOptions::default() },
+        BlobOptions { copies, cache_bytes: 0, ..BlobOptions::default() },
     )
     .await
 }

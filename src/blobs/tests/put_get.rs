@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 
 use super::fabric::{FabricCluster, blob, soon, until};
 use crate::blobs::{BlobError, MAX_BLOB};
-use crate::config::FileOptions;
+use crate::config::BlobOptions;
 use crate::id::{BlobHash, NodeId};
 
 const N1: NodeId = NodeId(1);
@@ -82,7 +82,7 @@ async fn a_blob_that_is_too_large_is_refused_before_anything_is_stored() {
 
 #[tokio::test]
 async fn who_need_not_keep_it_caches_it_and_drops_the_longest_unused() {
-    let options = FileOptions { copies: 1, cache_bytes: 2500, ..FileOptions::default() };
+    let options = BlobOptions { copies: 1, cache_bytes: 2500, ..BlobOptions::default() };
     let mut cluster = FabricCluster::with_options(2, options).await;
     let mut hashes = Vec::new();
     for seed in 0..=u8::MAX {
@@ -117,7 +117,7 @@ async fn who_need_not_keep_it_caches_it_and_drops_the_longest_unused() {
 async fn a_blob_larger_than_the_cache_is_read_and_not_kept() {
     let cluster = FabricCluster::with_options(
         2,
-        FileOptions { copies: 1, cache_bytes: 10, ..FileOptions::default() },
+        BlobOptions { copies: 1, cache_bytes: 10, ..BlobOptions::default() },
     )
     .await;
     let bytes = blob(1, 1000);
@@ -131,7 +131,7 @@ async fn a_blob_larger_than_the_cache_is_read_and_not_kept() {
 async fn many_who_want_the_same_blob_fetch_it_once() {
     let cluster = FabricCluster::with_options(
         2,
-        FileOptions { copies: 1, cache_bytes: 1 << 20, ..FileOptions::default() },
+        BlobOptions { copies: 1, cache_bytes: 1 << 20, ..BlobOptions::default() },
     )
     .await;
     let bytes = blob(1, 100_000);

@@ -7,7 +7,7 @@ use tokio::runtime::Handle;
 
 use super::fabric::{FabricCluster, blob, until};
 use crate::blobs::disk::{BlobDisk, CheckedFile, WriteDurability};
-use crate::config::FileOptions;
+use crate::config::BlobOptions;
 use crate::id::{BlobHash, NodeId};
 
 const N1: NodeId = NodeId(1);
@@ -15,9 +15,9 @@ const N2: NodeId = NodeId(2);
 const N3: NodeId = NodeId(3);
 
 /// Reads everything all the time.
-fn restless() -> FileOptions {
+fn restless() -> BlobOptions {
     let period = Duration::from_millis(20);
-    FileOptions { scrub_rate: 1 << 30, scrub_period: period, ..FileOptions::default() }
+    BlobOptions { scrub_rate: 1 << 30, scrub_period: period, ..BlobOptions::default() }
 }
 
 #[tokio::test]

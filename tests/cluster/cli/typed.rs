@@ -45,7 +45,7 @@ fn the_documented_settings_are_those_of_the_code() {
     let page = include_str!("../../../docs/settings.md");
     assert!(page.ends_with(&ok(&["settings", "--markdown"])), "run scripts/fix");
     let printed = ok(&["settings"]);
-    assert!(printed.contains("# net.silence = \"3s\"") && printed.contains("# files.s3.keys_file"));
+    assert!(printed.contains("# net.silence = \"3s\"") && printed.contains("# blobs.s3.keys_file"));
     let lines = printed.lines().filter_map(|line| line.strip_prefix("# "));
     let set: Vec<_> = lines.filter(|line| !line.ends_with('=') && !line.contains(".s3.")).collect();
     let file = from_windows(&set.join("\n"));
