@@ -1,66 +1,32 @@
 //! Sets of bytes, as ranges that neither overlap nor touch. Pure.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
+
+use rangemap::RangeSet;
 
 /// A set of bytes.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct ByteRanges {
-    /// Start to end.
-    map: BTreeMap<u64, u64>,
+    set: RangeSet<u64>,
 }
 
 impl ByteRanges {
     /// Whether there is none.
     pub fn is_empty(&self) -> bool {
-        self.map.is_empty()
+        self.set.is_empty()
     }
 
-    /// Adds a range.
+    /// Adds a range. An empty range is ignored.
     pub fn add(&mut self, range: Range<u64>) {
-        if range.is_empty() {
-            return;
+        // A loop over an array mostly adds ranges that are present, which `insert` would reinsert.
+        if self.set.get(&range.start).is_none_or(|present| present.end < range.end) {
+            self.set.insert(range);
         }
-        let Range { mut start, mut end } = range;
-        // The usual case in a loop over an array: the range is there, or the last one grows.
-        if let Some((_, last)) = self.map.range_mut(..=start).next_back()
-            && *last >= start
-        {
-            if *last >= end {
-                return;
-            }
-            if let Some((&at, _)) = self.map.range(..=start).next_back() {
-                start = at;
-            }
-        }
-        while let Some((&at, &to)) = self.map.range(start..=end).next_back() {
-            end = end.max(to);
-            self.map.remove(&at);
-        }
-        self.map.insert(start, end);
     }
 
-    /// Removes a range.
+    /// Removes a range. An empty range is ignored.
     pub fn remove(&mut self, range: Range<u64>) {
-        if range.is_empty() {
-            return;
-        }
-        if let Some((&at, &to)) = self.map.range(..range.start).next_back()
-            && to > range.start
-        {
-            self.map.insert(at, range.start);
-            if to > range.end {
-                self.map.insert(range.end, to);
-                return;
-            }
-        }
-        while let Some((&at, &to)) = self.map.range(range.clone()).next() {
-            self.map.remove(&at);
-            if to > range.end {
-                self.map.insert(range.end, to);
-                return;
-            }
-        }
+        self.set.remove(range);
     }
 
     /// Adds all of another set.
@@ -70,12 +36,12 @@ impl ByteRanges {
 
     /// Its ranges, in order.
     pub fn iter(&self) -> impl Iterator<Item = Range<u64>> + '_ {
-        self.map.iter().map(|(start, end)| *start..*end)
+        self.set.iter().cloned()
     }
 
     /// The offset after its last range, or 0.
     pub fn end(&self) -> u64 {
-        self.map.last_key_value().map_or(0, |(_, end)| *end)
+        self.set.last().map_or(0, |last| last.end)
     }
 
     /// The parts of a range that are not in the set, in order.
@@ -89,10 +55,8 @@ impl ByteRanges {
 
     /// What of it lies within a range, in order.
     pub fn within(&self, range: Range<u64>) -> impl Iterator<Item = Range<u64>> + '_ {
-        let first = self.map.range(..=range.start).next_back().map_or(range.start, |(at, _)| *at);
         let Range { start, end } = range;
-        let cut = move |(at, to): (&u64, &u64)| (*at).max(start)..(*to).min(end);
-        self.map.range(first..end.max(first)).map(cut).filter(|range| !range.is_empty())
+        self.set.overlapping(range).map(move |part| part.start.max(start)..part.end.min(end))
     }
 }
 

@@ -1,5 +1,7 @@
 //! Query strings, as the gateway reads them.
 
+use percent_encoding::percent_decode_str;
+
 use super::error::ApiError;
 
 /// Most parameters of one request: each argument of a function is one.
@@ -40,28 +42,13 @@ pub fn switch(name: &str, value: &str) -> Result<bool, ApiError> {
 }
 
 fn decode(text: &str) -> Result<String, ApiError> {
-    if !text.contains(['%', '+']) {
-        return Ok(text.to_owned());
+    // `percent_decode_str` would leave a malformed escape in the text instead of rejecting it.
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(is_escape) {
+        return Err(ApiError::invalid("a % in the query is not followed by two digits"));
     }
-    let mut out = Vec::with_capacity(text.len());
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        match byte {
-            b'+' => out.push(b' '),
-            b'%' => {
-                let digit = |b: Option<u8>| b.and_then(|b| char::from(b).to_digit(16));
-                let (Some(high), Some(low)) = (digit(bytes.next()), digit(bytes.next())) else {
-                    return Err(ApiError::invalid(
-                        "a % in the query is not followed by two digits",
-                    ));
-                };
-                // Both are below 16.
-                out.push((high * 16 + low) as u8);
-            }
-            other => out.push(other),
-        }
-    }
-    String::from_utf8(out).map_err(|_| ApiError::invalid("the query is not UTF-8"))
+    let bytes = percent_decode_str(&text.replace('+', " ")).collect();
+    String::from_utf8(bytes).map_err(|_| ApiError::invalid("the query is not UTF-8"))
 }
 
 #[cfg(test)]

@@ -7,6 +7,8 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
+use ipnet::IpNet;
+
 /// Longest name of a host, in bytes, as DNS has it.
 const MAX_NAME: usize = 253;
 /// Longest part of one.
@@ -14,28 +16,28 @@ const MAX_LABEL: usize = 63;
 
 /// Addresses that neither `*` nor a name ever means: who wants one must name it, or a range within the same
 /// line of this table. They are the machine itself, its link, and the IPv6 metadata services of clouds.
-const SPECIAL: [(IpAddr, u8); 15] = [
-    (v4(0, 0, 0, 0), 8),
-    (v4(127, 0, 0, 0), 8),
-    (v4(169, 254, 0, 0), 16),
-    (v4(192, 0, 0, 0), 24),
-    (v4(224, 0, 0, 0), 4),
-    (v4(240, 0, 0, 0), 4),
-    (v6([0, 0, 0, 0, 0, 0, 0, 0]), 96),
-    (v6([0xfe80, 0, 0, 0, 0, 0, 0, 0]), 10),
-    (v6([0xff00, 0, 0, 0, 0, 0, 0, 0]), 8),
+const SPECIAL: [IpNet; 15] = [
+    IpNet::new_assert(v4(0, 0, 0, 0), 8),
+    IpNet::new_assert(v4(127, 0, 0, 0), 8),
+    IpNet::new_assert(v4(169, 254, 0, 0), 16),
+    IpNet::new_assert(v4(192, 0, 0, 0), 24),
+    IpNet::new_assert(v4(224, 0, 0, 0), 4),
+    IpNet::new_assert(v4(240, 0, 0, 0), 4),
+    IpNet::new_assert(v6([0, 0, 0, 0, 0, 0, 0, 0]), 96),
+    IpNet::new_assert(v6([0xfe80, 0, 0, 0, 0, 0, 0, 0]), 10),
+    IpNet::new_assert(v6([0xff00, 0, 0, 0, 0, 0, 0, 0]), 8),
     // AWS: instance metadata (::254), the pod identity agent of EKS (::23), and its other local services.
-    (v6([0xfd00, 0xec2, 0, 0, 0, 0, 0, 0]), 112),
+    IpNet::new_assert(v6([0xfd00, 0xec2, 0, 0, 0, 0, 0, 0]), 112),
     // Google Cloud.
-    (v6([0xfd20, 0xce, 0, 0, 0, 0, 0, 0x254]), 128),
+    IpNet::new_assert(v6([0xfd20, 0xce, 0, 0, 0, 0, 0, 0x254]), 128),
     // Oracle Cloud.
-    (v6([0xfd00, 0xc1, 0, 0, 0, 0, 0xa9fe, 0xa9fe]), 128),
+    IpNet::new_assert(v6([0xfd00, 0xc1, 0, 0, 0, 0, 0xa9fe, 0xa9fe]), 128),
     // Scaleway.
-    (v6([0xfd00, 0x42, 0, 0, 0, 0, 0, 0x42]), 128),
+    IpNet::new_assert(v6([0xfd00, 0x42, 0, 0, 0, 0, 0, 0x42]), 128),
     // Akamai (Linode).
-    (v6([0xfd00, 0xa9fe, 0xa9fe, 0, 0, 0, 0, 1]), 128),
+    IpNet::new_assert(v6([0xfd00, 0xa9fe, 0xa9fe, 0, 0, 0, 0, 1]), 128),
     // Alibaba Cloud.
-    (v6([0xfd00, 0x100, 0, 0, 0, 0, 0x100, 0x200]), 128),
+    IpNet::new_assert(v6([0xfd00, 0x100, 0, 0, 0, 0, 0x100, 0x200]), 128),
 ];
 
 /// The IPv4 metadata services of clouds, which hand out a machine's credentials. They are special too.
@@ -84,61 +86,15 @@ impl fmt::Display for NetworkProtocol {
     }
 }
 
-/// Addresses that begin with the same bits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct AddressRange {
-    first: IpAddr,
-    bits: u8,
+/// Whether the range contains exactly one address.
+fn is_single(range: &IpNet) -> bool {
+    range.prefix_len() == range.max_prefix_len()
 }
 
-impl AddressRange {
-    /// The range that an address is in; `None` for more bits than addresses have.
-    fn new(address: IpAddr, bits: u8) -> Option<Self> {
-        let (value, width) = leading(address);
-        if bits > width {
-            return None;
-        }
-        let value = value & mask(bits);
-        let first = match address {
-            // The upper 32 of the 128 bits.
-            IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::from((value >> 96) as u32)),
-            IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::from(value)),
-        };
-        Some(Self { first, bits })
-    }
-
-    fn holds(&self, address: IpAddr) -> bool {
-        let (first, address) = (leading(self.first), leading(address));
-        first.1 == address.1 && (first.0 ^ address.0) & mask(self.bits) == 0
-    }
-
-    fn holds_all(&self, other: &Self) -> bool {
-        self.bits <= other.bits && self.holds(other.first)
-    }
-
-    fn is_single(&self) -> bool {
-        self.bits == leading(self.first).1
-    }
-
-    /// Whether it names special addresses, as opposed to having some among others.
-    fn is_special(&self) -> bool {
-        let among = |(first, bits): &(IpAddr, u8)| {
-            AddressRange { first: *first, bits: *bits }.holds_all(self)
-        };
-        SPECIAL.iter().any(among) || (self.is_single() && is_special(self.first))
-    }
-}
-
-/// The bits of an address, from the highest on, and their number.
-fn leading(address: IpAddr) -> (u128, u8) {
-    match address {
-        IpAddr::V4(address) => (u128::from(u32::from(address)) << 96, 32),
-        IpAddr::V6(address) => (u128::from(address), 128),
-    }
-}
-
-fn mask(bits: u8) -> u128 {
-    u128::MAX.checked_shl(128 - u32::from(bits)).unwrap_or(0)
+/// Whether the range names special addresses, as opposed to including some among others.
+fn is_special_range(range: &IpNet) -> bool {
+    SPECIAL.iter().any(|special| special.contains(range))
+        || (is_single(range) && is_special(range.addr()))
 }
 
 /// The address that is reached by this one: IPv4 has several forms in IPv6.
@@ -158,9 +114,7 @@ fn embedded(high: u16, low: u16) -> IpAddr {
 
 /// Whether neither `*` nor a name means it.
 fn is_special(address: IpAddr) -> bool {
-    let within =
-        |(first, bits): &(IpAddr, u8)| AddressRange { first: *first, bits: *bits }.holds(address);
-    if SPECIAL.iter().any(within) || METADATA.contains(&address) {
+    if SPECIAL.iter().any(|special| special.contains(&address)) || METADATA.contains(&address) {
         return true;
     }
     // Gateways take these to IPv4.
@@ -188,7 +142,7 @@ enum RuleHost {
     Name(String),
     /// All names that end in a dot and this.
     Below(String),
-    Range(AddressRange),
+    Range(IpNet),
 }
 
 /// What a function may connect to.
@@ -241,9 +195,9 @@ impl RuleHost {
 
     fn covers(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::Any, Self::Range(range)) => !range.is_special(),
+            (Self::Any, Self::Range(range)) => !is_special_range(range),
             (Self::Any, _) => true,
-            (Self::Range(range), Self::Range(other)) => range.holds_all(other),
+            (Self::Range(range), Self::Range(other)) => range.contains(other),
             (Self::Below(above), Self::Below(other)) => above == other || is_below(other, above),
             (_, Self::Name(name)) => self.means_name(name),
             _ => false,
@@ -264,8 +218,8 @@ impl NetworkRule {
         let reserved = is_own || is_special(address);
         let host = match &self.host {
             RuleHost::Range(range) => {
-                let named = range.is_single() || range.is_special();
-                range.holds(address) && (!reserved || named)
+                let named = is_single(range) || is_special_range(range);
+                range.contains(&address) && (!reserved || named)
             }
             RuleHost::Any => !reserved,
             host => !reserved && names.iter().any(|name| host.means_name(name)),
@@ -348,15 +302,13 @@ impl FromStr for RuleHost {
 }
 
 /// The range of a rule. One of IPv4 in a form of IPv6 is the same one of IPv4.
-fn range(address: IpAddr, bits: Option<u8>) -> Option<AddressRange> {
-    let (short, width) = (plain(address), leading(address).1);
-    let bits = bits.unwrap_or(width);
-    match (address, short) {
-        (IpAddr::V6(_), IpAddr::V4(_)) if (96..=128).contains(&bits) => {
-            AddressRange::new(short, bits - 96)
-        }
-        _ => AddressRange::new(address, bits),
-    }
+fn range(address: IpAddr, bits: Option<u8>) -> Option<IpNet> {
+    let bits = bits.unwrap_or(if address.is_ipv4() { 32 } else { 128 });
+    let range = match (address, plain(address)) {
+        (IpAddr::V6(_), short @ IpAddr::V4(_)) if bits >= 96 => IpNet::new(short, bits - 96),
+        _ => IpNet::new(address, bits),
+    };
+    Some(range.ok()?.trunc())
 }
 
 fn name(text: &str) -> Result<RuleHost, &'static str> {
