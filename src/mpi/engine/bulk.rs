@@ -23,8 +23,8 @@ const STALL: Duration = Duration::from_secs(60);
 const CHUNKS: usize = 32;
 
 impl RankWorld {
-    /// Fetches the bytes of a message that a receive took.
-    pub(super) fn pull(
+    /// Fetches the payload of a matched rendezvous from the sender's node, in the background.
+    pub(super) fn receive_remote_rendezvous(
         self: &Arc<Self>,
         to: u32,
         posted: PostedReceive,

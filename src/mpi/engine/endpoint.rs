@@ -8,14 +8,14 @@ use std::time::Instant;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
-use super::inbox::{MessageBody, PostedReceive, UnexpectedMessage};
+use super::inbox::PostedReceive;
 use super::message_ring::{MOST, ShortMessage};
 use super::request::WaitingPlace;
 use super::spinning::RankSpinner;
 use super::world::{LocalRank, RankWorld};
 use super::{
     Envelope, MatchPattern, ProbeResult, ProbedMessage, RankRequest, RequestStatus, SendCompletion,
-    SendPayload, SendTarget,
+    SendOperation, SendPayload, SendTarget,
 };
 use crate::id::NodeId;
 use crate::instance::CallControl;
@@ -23,12 +23,6 @@ use crate::mpi::coll::meeting::Meetings;
 use crate::mpi::constants as c;
 use crate::mpi::memory::RankMemory;
 use crate::wire::mpi::{MpiTold, RankRoute};
-
-/// Longest message between ranks of a node that is kept by the host for a receive to come, in
-/// bytes; a longer one stays with its sender.
-const EAGER: u64 = 64 << 10;
-/// Shorter ones are copied at once, which takes less than to lock twice.
-const TINY: u64 = 1 << 10;
 
 /// Sends to and receives from the other ranks of a world, for one rank.
 #[derive(Debug)]
@@ -228,7 +222,7 @@ impl RankEndpoint {
         }
     }
 
-    /// Begins to send to a rank of the world.
+    /// Starts a send to a rank of the world. The [engine](crate::mpi::engine) describes the protocols.
     pub fn send(
         &self,
         to: u32,
@@ -241,65 +235,18 @@ impl RankEndpoint {
         }
         let bytes = payload.bytes();
         self.place.count(to, self.world.nodes.len(), bytes);
-        let Some(place) = self.world.here(to) else {
-            let (route, request) = (RankRoute { from: self.rank, to }, RankRequest::pending());
-            self.world.send_remote(route, envelope, payload, mode, &request);
-            return request;
-        };
-        // What cannot be read is an error that is told below.
-        let short = || ShortMessage::new(self.rank, envelope, bytes, |to| payload.read(to));
-        if mode != SendCompletion::Synchronous && self.put_short(to, short()) {
+        let receiver = self.world.here(to);
+        let is_synchronous = mode == SendCompletion::Synchronous;
+        // An unreadable buffer skips this fast path, and `send_local` reports the error.
+        let short = || ShortMessage::new(self.rank, envelope, bytes, |into| payload.read(into));
+        if receiver.is_some() && !is_synchronous && self.put_short(to, short()) {
             return RankRequest::completed(RequestStatus::EMPTY);
         }
-        let request = RankRequest::pending();
-        let mut inbox = place.inbox.lock();
-        if let Some(class) = self.world.no_send(to, envelope.context) {
-            request.fail(class);
-            return request;
-        }
-        if self.world.is_idle(to, &envelope) {
-            request.complete(RequestStatus::EMPTY, None);
-            return request;
-        }
-        if let Some(posted) = inbox.match_posted(&envelope) {
-            drop(inbox);
-            let message = self.message(envelope, payload.into(), Some(request.clone()));
-            self.world.deliver(to, posted, message);
-            return request;
-        }
-        let short = match &payload {
-            SendPayload::Guest(_) => bytes <= EAGER,
-            SendPayload::Host(_) => true,
-        };
-        if mode == SendCompletion::Synchronous || !short || !inbox.may_keep(bytes) {
-            let message = self.message(envelope, payload.into(), Some(request.clone()));
-            if self.world.arrive(to, place, inbox, message).is_err() {
-                request.fail(c::MPI_ERR_NO_MEM);
-            }
-            return request;
-        }
-        let packed = match bytes <= TINY {
-            true => payload.pack(0, bytes),
-            false => {
-                drop(inbox);
-                let packed = payload.pack(0, bytes);
-                inbox = place.inbox.lock();
-                if let Some(class) = self.world.no_send(to, envelope.context) {
-                    request.fail(class);
-                    return request;
-                }
-                packed
-            }
-        };
-        match packed {
-            Ok(packed) => {
-                let message = self.message(envelope, MessageBody::Host(packed), None);
-                match self.world.arrive(to, place, inbox, message) {
-                    Ok(()) => request.complete(RequestStatus::EMPTY, None),
-                    Err(_) => request.fail(c::MPI_ERR_NO_MEM),
-                }
-            }
-            Err(error) => request.fail(error.class().unwrap_or(c::MPI_ERR_BUFFER)),
+        let (route, request) = (RankRoute { from: self.rank, to }, RankRequest::pending());
+        let send = SendOperation { route, envelope, is_synchronous, request: &request };
+        match receiver {
+            Some(receiver) => self.world.send_local(receiver, send, payload),
+            None => self.world.send_remote(send, payload),
         }
         request
     }
@@ -511,15 +458,6 @@ impl RankEndpoint {
     /// from any source any more. Returns the failed.
     pub fn acknowledge(&self, context: u64) -> Vec<u32> {
         self.world.acknowledge(self.rank, context)
-    }
-
-    fn message(
-        &self,
-        envelope: Envelope,
-        body: MessageBody,
-        request: Option<Arc<RankRequest>>,
-    ) -> UnexpectedMessage {
-        UnexpectedMessage { envelope, from: self.rank, body, request, credit: 0, number: 0 }
     }
 }
 

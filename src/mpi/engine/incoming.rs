@@ -37,9 +37,11 @@ impl RankWorld {
             return Err(wrong("bytes beside a message that has none"));
         }
         match what {
-            MpiTold::Eager(route, mark, number) => self.eager(peer, route, mark, number, body),
+            MpiTold::Eager(route, mark, number) => {
+                self.accept_eager(peer, route, mark, number, body)
+            }
             MpiTold::Ask(route, mark, bytes, number) => {
-                self.asked(peer, route, mark, bytes, number)
+                self.accept_rendezvous(peer, route, mark, bytes, number)
             }
             MpiTold::Taken(route, number) => {
                 self.answered(peer, route, number, RequestStatus::EMPTY)
@@ -106,7 +108,8 @@ impl RankWorld {
         }
     }
 
-    fn eager(
+    /// Accepts an eager message with its payload, if the sender had the credit for it.
+    fn accept_eager(
         self: &Arc<Self>,
         peer: Peer,
         route: RankRoute,
@@ -154,7 +157,8 @@ impl RankWorld {
         Ok(())
     }
 
-    fn asked(
+    /// Accepts the envelope of a rendezvous, whose payload stays on the sender's node.
+    fn accept_rendezvous(
         self: &Arc<Self>,
         peer: Peer,
         route: RankRoute,
@@ -237,8 +241,8 @@ impl RankWorld {
         Ok(())
     }
 
-    /// A receiver asks for the bytes of a message.
-    pub(super) fn asked_for(
+    /// Sends the payload of a rendezvous on the stream that its receiver has opened.
+    pub(super) fn serve_rendezvous(
         self: &Arc<Self>,
         peer: Peer,
         ask: &MpiPull,

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use super::inbox::{MOST_QUEUED, OVERHEAD, UnexpectedMessage};
 use super::request::WaitingPlace;
 use super::world::RankWorld;
-use super::{Envelope, RankRequest, RequestStatus, SendCompletion, SendPayload};
+use super::{Envelope, RankRequest, RequestStatus, SendOperation, SendPayload};
 use crate::id::NodeId;
 use crate::mpi::constants as c;
 use crate::net::{Net, PacketReceiver, PeerTable, SendError, ServiceId};
@@ -112,7 +112,69 @@ struct RankPair {
     kept: VecDeque<u64>,
 }
 
+/// The first frame of a remote send, which carries its envelope.
+struct EnvelopeFrame {
+    header: MpiTold,
+    /// The payload of an eager send; empty otherwise.
+    body: Bytes,
+    /// The key of the send in `RemoteBooks::sends`, or 0 if it expects no response.
+    number: u64,
+    /// Whether the send is complete once this frame is queued.
+    completes_send: bool,
+}
+
+impl SendOperation<'_> {
+    /// Returns the envelope in its wire format.
+    fn mark(self) -> MessageMark {
+        let Envelope { context, source, tag } = self.envelope;
+        MessageMark { context, source, tag }
+    }
+
+    /// Returns the entry under which this send waits for the receiver's response.
+    fn pending(self, payload: Option<SendPayload>) -> RendezvousSend {
+        let (RankRoute { from, to }, context) = (self.route, self.envelope.context);
+        RendezvousSend { request: Arc::clone(self.request), payload, from, to, context, kept: None }
+    }
+}
+
 impl RemoteBooks {
+    /// Sends the payload with the envelope, on credit that the caller has spent. Only a synchronous
+    /// send waits for an acknowledgement.
+    fn send_remote_eager(&mut self, send: SendOperation<'_>, body: Bytes) -> EnvelopeFrame {
+        let number = if send.is_synchronous { self.add(send.pending(None)) } else { 0 };
+        let header = MpiTold::Eager(send.route, send.mark(), number);
+        EnvelopeFrame { header, body, number, completes_send: !send.is_synchronous }
+    }
+
+    /// Sends only the envelope. The send completes when `serve_rendezvous` has sent the payload.
+    fn send_remote_rendezvous(
+        &mut self,
+        send: SendOperation<'_>,
+        payload: SendPayload,
+    ) -> EnvelopeFrame {
+        let bytes = payload.bytes();
+        let number = self.add(send.pending(Some(payload)));
+        let header = MpiTold::Ask(send.route, send.mark(), bytes, number);
+        EnvelopeFrame { header, body: Bytes::new(), number, completes_send: false }
+    }
+
+    /// Starts a rendezvous on a copy of the payload, so that the send completes at once although
+    /// it has no credit. The rendezvous has a request of its own.
+    fn send_remote_buffered(
+        &mut self,
+        send: SendOperation<'_>,
+        body: Bytes,
+        kept: BufferedBytes,
+    ) -> EnvelopeFrame {
+        let (route, bytes) = (send.route, body.len() as u64);
+        let mut pending = send.pending(Some(SendPayload::Host(body)));
+        (pending.request, pending.kept) = (RankRequest::pending(), Some(kept));
+        let number = self.add(pending);
+        self.pairs.entry((route.from, route.to)).or_default().kept.push_back(number);
+        let header = MpiTold::Ask(route, send.mark(), bytes, number);
+        EnvelopeFrame { header, body: Bytes::new(), number, completes_send: true }
+    }
+
     fn add(&mut self, sending: RendezvousSend) -> u64 {
         self.number += 1;
         self.sends.insert(self.number, sending);
@@ -276,24 +338,11 @@ impl RankWorld {
         self.nodes.get(rank as usize).copied().unwrap_or(self.me)
     }
 
-    /// Begins to send to a rank of another node.
-    pub(super) fn send_remote(
-        self: &Arc<Self>,
-        route: RankRoute,
-        envelope: Envelope,
-        payload: SendPayload,
-        mode: SendCompletion,
-        request: &Arc<RankRequest>,
-    ) {
+    /// Starts a send to a rank on another node, and chooses its protocol.
+    pub(super) fn send_remote(self: &Arc<Self>, send: SendOperation<'_>, payload: SendPayload) {
+        let SendOperation { route: RankRoute { from, to }, request, .. } = send;
         let Some(remote) = &self.remote else { return request.fail(c::MPI_ERR_RANK) };
-        let RankRoute { from, to } = route;
-        let Envelope { context, source, tag } = envelope;
-        let (mark, bytes) = (MessageMark { context, source, tag }, payload.bytes());
-        let sending = |payload, kept: Option<BufferedBytes>| {
-            // Who has sent what is kept need not wait for it.
-            let request = if kept.is_some() { RankRequest::pending() } else { request.clone() };
-            RendezvousSend { request, payload, from, to, context, kept }
-        };
+        let bytes = payload.bytes();
         let mut short = None;
         if bytes <= MAX_EAGER as u64 {
             match payload.pack(0, bytes) {
@@ -307,41 +356,30 @@ impl RankWorld {
             return request.fail(c::MPI_ERR_NO_MEM);
         }
         let most = credit(self.size());
-        let waits = mode == SendCompletion::Synchronous;
-        let (what, body, number, done) = match short {
+        let EnvelopeFrame { header, body, number, completes_send } = match short {
             Some(body) if books.spend(from, to, bytes + OVERHEAD, most) => {
-                let number = if waits { books.add(sending(None, None)) } else { 0 };
-                (MpiTold::Eager(route, mark, number), body, number, !waits)
+                books.send_remote_eager(send, body)
             }
-            short => {
-                let kept = short.filter(|_| !waits);
-                let kept = kept.and_then(|body| Some((books.keep(from, bytes + OVERHEAD)?, body)));
-                let (kept, payload) = match kept {
-                    Some((kept, body)) => (Some(kept), SendPayload::Host(body)),
-                    None => (None, payload),
-                };
-                let done = kept.is_some();
-                let number = books.add(sending(Some(payload), kept));
-                if done {
-                    books.pairs.entry((from, to)).or_default().kept.push_back(number);
-                }
-                (MpiTold::Ask(route, mark, bytes, number), Bytes::new(), number, done)
-            }
+            Some(body) if !send.is_synchronous => match books.keep(from, bytes + OVERHEAD) {
+                Some(kept) => books.send_remote_buffered(send, body, kept),
+                None => books.send_remote_rendezvous(send, payload),
+            },
+            _ => books.send_remote_rendezvous(send, payload),
         };
         drop(books);
-        if !done {
+        if !completes_send {
             request.waits(WaitingPlace::Away(number));
         }
         // The rank may have ended since the caller looked.
-        if let Some(class) = self.no_send(to, context) {
+        if let Some(class) = self.no_send(to, send.envelope.context) {
             remote.books.lock().take(number, from, to);
             return request.fail(class);
         }
-        if !self.tell(self.node_of(to), what, body) {
+        if !self.tell(self.node_of(to), header, body) {
             remote.books.lock().take(number, from, to);
             return request.fail(c::MPIX_ERR_PROC_FAILED);
         }
-        if done {
+        if completes_send {
             request.complete(RequestStatus::EMPTY, None);
         }
     }

@@ -256,24 +256,31 @@ impl RankWorld {
         Ok(())
     }
 
-    /// Copies a message to where it goes, and completes both sides.
+    /// Transfers the payload of a matched message to its receive, and completes both sides.
     pub(super) fn deliver(
         self: &Arc<Self>,
         to: u32,
         posted: PostedReceive,
         message: UnexpectedMessage,
     ) {
-        let bytes = message.bytes();
-        let room = posted.target.room();
-        if let MessageBody::Away(_, number) = message.body {
-            return self.pull(to, posted, &message, number);
+        match message.body {
+            MessageBody::Host(_) => self.copy(to, &posted, &message),
+            MessageBody::Guest(_) => self.receive_local_rendezvous(to, posted, message),
+            MessageBody::Away(_, number) => {
+                self.receive_remote_rendezvous(to, posted, &message, number)
+            }
         }
-        if bytes.min(room) > LONG_COPY
-            && matches!(
-                (&posted.target, &message.body),
-                (SendTarget::Guest(_), MessageBody::Guest(_))
-            )
-        {
+    }
+
+    /// Copies the payload directly from the sender's memory. A large copy runs on the blocking pool.
+    fn receive_local_rendezvous(
+        self: &Arc<Self>,
+        to: u32,
+        posted: PostedReceive,
+        message: UnexpectedMessage,
+    ) {
+        let bytes = message.bytes().min(posted.target.room());
+        if bytes > LONG_COPY && matches!(posted.target, SendTarget::Guest(_)) {
             let world = Arc::clone(self);
             self.runtime.spawn_blocking(move || {
                 let copy = AssertUnwindSafe(|| world.copy(to, &posted, &message));
@@ -286,6 +293,7 @@ impl RankWorld {
         self.copy(to, &posted, &message);
     }
 
+    /// Copies a payload that is on this node, completes the receive and notifies the sender.
     fn copy(self: &Arc<Self>, to: u32, posted: &PostedReceive, message: &UnexpectedMessage) {
         let sender = complete(posted, message);
         self.settle(to, message, sender);

@@ -375,7 +375,7 @@ impl Inbound for Worlds {
         let ask: MpiPull = decode("MPI stream", head)?;
         let world = self.0.table.lock().live.get(&ask.world).map(|live| live.world.clone());
         match world {
-            Some(world) => world.asked_for(from, &ask, stream),
+            Some(world) => world.serve_rendezvous(from, &ask, stream),
             None => Ok(()),
         }
     }
