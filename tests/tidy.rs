@@ -28,8 +28,11 @@ const BASE: &[&str] = &[
     "busy_poll",
     "clock",
     "config",
+    "coop",
     "errno",
     "id",
+    "memfd",
+    "quota",
     "ranges",
     "rendezvous",
     "telemetry",
@@ -44,6 +47,9 @@ const EDGES: &[(&str, &[&str])] = &[
     ("backoff", &[]),
     ("budget", &[]),
     ("busy_poll", &[]),
+    ("coop", &[]),
+    ("memfd", &[]),
+    ("quota", &[]),
     ("ranges", &[]),
     ("rendezvous", &["id"]),
     ("config", &["id", "errno"]),
@@ -58,13 +64,13 @@ const EDGES: &[(&str, &[&str])] = &[
     ("monitor", &["wire", "net", "scheduler"]),
     // Trees of files over a log that others keep.
     ("files", &["wire"]),
-    // Knows nothing of clusters: chaining goes through its `CallHost`.
-    ("instance", &["wire", "files"]),
-    // Gives running calls their view of the state: implements a trait of `instance`.
-    ("state", &["wire", "net", "consensus", "files", "records", "instance"]),
+    // Stores values, the logs of file trees and the rows of durable calls.
+    ("state", &["wire", "net", "consensus", "files"]),
+    // Knows nothing of clusters: it chains through its `CallHost`, and uses only `state::access`.
+    ("instance", &["wire", "files", "state"]),
     // Imports beside those of `instance`, and the ranks behind them.
     ("mpi", &["wire", "net", "instance"]),
-    ("calls", &["wire", "net", "consensus", "scheduler", "files", "instance", "monitor"]),
+    ("calls", &["wire", "net", "consensus", "scheduler", "files", "state", "instance", "monitor"]),
     ("jobs", &["wire", "scheduler", "files", "instance", "calls"]),
     // Root calls and what became of them; others keep the rows of accepted ones.
     ("records", &["wire", "instance", "calls", "jobs"]),
@@ -144,6 +150,9 @@ const BELOW_BASE: &[&str] = &[
     "backoff",
     "budget",
     "busy_poll",
+    "coop",
+    "memfd",
+    "quota",
     "ranges",
     "rendezvous",
     "config",
@@ -337,6 +346,30 @@ fn modules_know_only_those_below_them() {
         }
     }
     assert_none("a module uses one that it must know nothing of", &broken);
+}
+
+#[test]
+fn every_module_is_listed_after_its_dependencies() {
+    let mut broken = Vec::new();
+    for (at, (module, allowed)) in EDGES.iter().enumerate() {
+        let is_earlier = |used: &str| EDGES[..at].iter().any(|(name, _)| *name == used);
+        let later = allowed.iter().filter(|used| !is_earlier(used));
+        broken.extend(later.map(|used| format!("{module} uses {used}")));
+    }
+    assert_none("the table must be in dependency order, which rules out cycles", &broken);
+}
+
+#[test]
+fn instances_and_calls_use_state_only_through_its_traits() {
+    let mut broken = Vec::new();
+    for source in ["src/instance", "src/calls"].iter().flat_map(|dir| files(dir, &["rs"])) {
+        for (at, line) in source.product() {
+            if line.contains("crate::state") && !line.contains("crate::state::access") {
+                broken.push(format!("{}:{at}", source.name));
+            }
+        }
+    }
+    assert_none("uses a part of `state` other than `state::access`", &broken);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The ports of calls on a real node: QUIC, Raft and WebAssembly.
+//! The ports of calls on a real node: QUIC, Raft, WebAssembly and the shards of the state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, TryFutureExt};
 use tokio::sync::watch;
 
 use crate::calls::ports::{CallTransport, FunctionRegistry, InstanceHost};
@@ -15,9 +15,14 @@ use crate::id::{CallId, FunctionKey, Incarnation, Name, NodeId};
 use crate::instance::network::NetworkPolicy;
 use crate::instance::{FunctionJob, Functions};
 use crate::net::{Net, PeerTable, RequestError, SendError, ServiceId};
+use crate::records::{CallLedger, LedgerError};
+use crate::state::State;
+use crate::state::global::StateError;
 use crate::wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
 use crate::wire::decode;
 use crate::wire::function::FunctionEntry;
+use crate::wire::records::{CallRow, ListRows, RowAnswer, RowRequest};
+use crate::wire::state::OpRefusal;
 use crate::wire::users::UserRole;
 
 impl CallTransport for Net {
@@ -148,5 +153,42 @@ impl InstanceHost for Functions {
 
     fn run(&self, job: FunctionJob) {
         Functions::run(self, job);
+    }
+}
+
+impl CallLedger for State {
+    fn ask(
+        &self,
+        request: RowRequest,
+        body: Bytes,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<(RowAnswer, Bytes), LedgerError>> {
+        Box::pin(self.request_row(request, body, deadline).map_err(ledger_error))
+    }
+
+    fn deserted(&self, most: usize) -> BoxFuture<'_, Vec<CallRow>> {
+        Box::pin(self.deserted_rows(most))
+    }
+
+    fn list(
+        &self,
+        list: ListRows,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Vec<CallRow>, LedgerError>> {
+        Box::pin(self.list_rows(list, deadline).map_err(ledger_error))
+    }
+
+    fn forget_user(&self, user: &Name, before_us: u64) {
+        self.forget_rows(user, before_us);
+    }
+}
+
+fn ledger_error(error: StateError) -> LedgerError {
+    match error {
+        StateError::Refused(OpRefusal::TooBig(why)) => LedgerError::Full(why),
+        StateError::Refused(OpRefusal::NoSpace) => {
+            LedgerError::Full("the disks of the cluster are full".into())
+        }
+        error => LedgerError::Unavailable(error.to_string()),
     }
 }

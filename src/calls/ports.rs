@@ -16,11 +16,12 @@ use crate::config::CallOptions;
 use crate::errno::{CallError, Errno};
 use crate::files::FileTrees;
 use crate::id::{CallId, FunctionKey, Incarnation, Name, NodeId};
+use crate::instance::FunctionJob;
 use crate::instance::network::NetworkPolicy;
-use crate::instance::{FunctionJob, StateSpace};
 use crate::monitor::SpanLog;
 use crate::net::{Peer, PeerTable, RequestError, SendError};
 use crate::scheduler::Scheduler;
+use crate::state::access::StateSpace;
 use crate::wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
 use crate::wire::function::FunctionEntry;
 

@@ -11,7 +11,7 @@ use wasmtime::Engine;
 
 use super::engine;
 use super::metrics::INSTANCES;
-use super::quota::MappingQuota;
+use crate::quota::MappingQuota;
 use crate::telemetry::allocator;
 
 /// Time between two epochs: how long a guest runs before others have their turn.

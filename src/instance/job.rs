@@ -14,10 +14,10 @@ use parking_lot::Mutex;
 use super::guest_clock::UserClock;
 use super::network::NetworkPolicy;
 use super::ranks::RankNews;
-use super::values::StateSpace;
 use crate::errno::{CallError, Errno};
 use crate::files::{FileTrees, TreeMount};
 use crate::id::{CallId, FunctionKey};
+use crate::state::access::StateSpace;
 use crate::wire::calls::{CallEntry, CallTimes};
 use crate::wire::function::FunctionEntry;
 

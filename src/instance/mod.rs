@@ -8,7 +8,7 @@
 //!
 //! | file or folder | what it decides |
 //! |---|---|
-//! | `job`, `values`, `ranks` | what an instance may ask of calls, state and MPI, as traits: nothing here knows the cluster |
+//! | `job`, `ranks` | what an instance may ask of calls and MPI, as traits; those for state are in [`crate::state::access`] |
 //! | `engine`, `module`, `bridges`, `deserialize` | how modules are compiled, and which native code is trusted |
 //! | `pruning`, `exports`, `patch` | what of a program is not compiled at all |
 //! | `warmth` | which programs run in the warm pool, whose free slots keep pages |
@@ -50,7 +50,6 @@ mod module;
 pub mod network;
 mod patch;
 mod pruning;
-pub mod quota;
 pub mod ranks;
 mod resources;
 mod runner;
@@ -60,7 +59,6 @@ mod state;
 mod tests;
 mod threads;
 mod turns;
-pub mod values;
 pub mod views;
 mod warmth;
 mod wasm_instance;
@@ -76,11 +74,9 @@ pub use job::{
 };
 pub use ranks::{RankNews, RankSpace, SeatedRank};
 pub use resources::CallResources;
-pub use setup::{FunctionSetup, FunctionStartError, machine_memory};
+pub use setup::{FunctionSetup, FunctionStartError};
 pub use state::{InstanceState, VARIABLE};
 pub use threads::GuestThread;
-pub(crate) use turns::yield_now;
-pub use values::{StateHost, StateSpace};
 
 use crate::errno::{CallError, Errno};
 use crate::id::BlobHash;

@@ -222,11 +222,6 @@ fn memory_budget(options: &FunctionOptions) -> Result<u64, FunctionStartError> {
     Ok(total / 100 * u64::from(options.memory_percent.min(100)))
 }
 
-/// The memory that this node may use, in bytes; 4 GiB when the machine does not tell.
-pub fn machine_memory() -> u64 {
-    memory::total().unwrap_or(4 << 30)
-}
-
 fn guest_runtime(workers: usize) -> std::io::Result<Runtime> {
     Builder::new_multi_thread()
         .worker_threads(workers)

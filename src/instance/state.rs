@@ -19,17 +19,16 @@ use super::log::GuestLog;
 use super::memory::budget::MemoryGrowth;
 use super::memory::regions::InstanceRegions;
 use super::network::guest::GuestNetwork;
-use super::quota::MappingPermit;
 use super::ranks::SeatedRank;
 use super::resources::CallResources;
 use super::runner::InstanceRunner;
 use super::threads::GuestThread;
-use super::turns::{
-    ComputePace, LongCallPermit, LongCallTurns, SliceVerdict, WorkerClaim, yield_now,
-};
+use super::turns::{ComputePace, LongCallPermit, LongCallTurns, SliceVerdict, WorkerClaim};
 use super::views::ValueViews;
+use crate::coop::yield_now;
 use crate::errno::{CallError, Errno};
 use crate::instance::host::wasi::WasiState;
+use crate::quota::MappingPermit;
 use crate::wire::function::{FunctionLimits, FunctionSettings};
 
 /// The data of one instance's store. Like the guard of a lock it leads to the [`CallResources`]: without threads

@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::coop::yield_now;
+
 /// A call that used this many slices of [`TICK`](super::count::TICK) without waiting runs long.
 /// Slices, not time: one that only stood in the queue behind others must not be taken for them.
 const LONG: u32 = 20;
@@ -146,19 +148,6 @@ impl LongCallPermit {
             *self.held.lock() = Some(permit);
         }
     }
-}
-
-/// Lets the other guests of this worker run first.
-pub async fn yield_now() {
-    let mut yielded = false;
-    std::future::poll_fn(|cx| {
-        if std::mem::replace(&mut yielded, true) {
-            return std::task::Poll::Ready(());
-        }
-        cx.waker().wake_by_ref();
-        std::task::Poll::Pending
-    })
-    .await;
 }
 
 #[cfg(test)]

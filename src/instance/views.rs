@@ -3,10 +3,10 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use super::quota::{MappingPermit, MappingQuota};
-use super::values::{StateHost, StateSpace, ValueCopy, ValuePart};
 use crate::errno::Errno;
 use crate::id::{CallId, Name};
+use crate::quota::{MappingPermit, MappingQuota};
+use crate::state::access::{StateHost, StateSpace, ValueCopy, ValuePart};
 
 /// Most windows of one instance: each takes mappings of the process, which the kernel limits.
 const MAX_WINDOWS: usize = 1_024;

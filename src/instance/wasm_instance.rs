@@ -14,7 +14,7 @@ use super::memory::cleaning;
 use super::module::{ModuleImports, ReadyModule};
 use super::state::InstanceState;
 use super::threads::GuestThread;
-use super::turns::yield_now;
+use crate::coop::yield_now;
 use crate::errno::{CallError, Errno};
 use crate::wire::calls::CallEntry;
 

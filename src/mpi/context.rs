@@ -13,10 +13,9 @@ use super::error::{MpiError, Result};
 use super::memory::RankMemory;
 use super::rank::MpiRank;
 use super::turns;
+use crate::coop::yield_now;
 use crate::instance::host::{guest, heap, waits};
-use crate::instance::{
-    GuestStop, GuestThread, InstanceState, SeatedRank, do_not_linger, yield_now,
-};
+use crate::instance::{GuestStop, GuestThread, InstanceState, SeatedRank, do_not_linger};
 
 /// Most arguments of a function of the standard.
 const MOST: usize = 16;

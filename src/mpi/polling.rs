@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use super::engine::RankEndpoint;
 use crate::busy_poll::{BusyPoll, YIELD_INTERVAL};
-use crate::instance::{others_wait, yield_now};
+use crate::coop::yield_now;
+use crate::instance::others_wait;
 
 /// A gap shorter than this between two tests, or across a yield, means that nothing else ran.
 const IDLE_GAP: Duration = Duration::from_micros(2);

@@ -45,14 +45,15 @@ use crate::errno::Errno;
 use crate::gateway::{self, ClientTls, GatewayServer, GatewaySetup};
 use crate::handles::NodeHandles;
 use crate::id::Incarnation;
-use crate::instance::{FunctionSetup, Functions, machine_memory};
+use crate::instance::{FunctionSetup, Functions};
 use crate::monitor::otlp::OtlpExporter;
 use crate::monitor::{Monitor, MonitorSetup, SpanLog};
 use crate::mpi::engine::Worlds;
 use crate::net::{Net, NetSetup, NodeIdentity};
 use crate::scheduler::{Scheduler, SchedulerSetup};
 use crate::state::tree_sweep::TreeSweep;
-use crate::state::{State, StateLedger, StateSetup, StateTrees};
+use crate::state::{State, StateSetup, StateTrees};
+use crate::telemetry::memory;
 
 pub use self::data_dir::{ExposedDirectory, make_private};
 use self::draining::DrainMode;
@@ -342,7 +343,8 @@ async fn components(
         consensus: consensus.clone(),
     })
     .await?;
-    let files = StateTrees::new(state.clone(), ByteBudget::new(machine_memory() / FILES))?;
+    let files =
+        StateTrees::new(state.clone(), ByteBudget::new(memory::total_or_default() / FILES))?;
     let worlds = Worlds::start(me, &net, functions.workers());
     let exporter = OtlpExporter::start(&options.monitor, &config.cluster.name, me, &control)?;
     let spans = SpanLog::new(options.monitor.span_bytes, exporter);
@@ -363,9 +365,8 @@ async fn components(
         spawner: Box::new(move |task| drop(control.spawn(task))),
         random: Box::new(rand::random),
     };
-    let ledger = Arc::new(StateLedger::new(state.clone()));
     let CallService { calls, jobs, records, invoker } =
-        CallService::new(ports, Some(Arc::new(worlds.clone())), ledger);
+        CallService::new(ports, Some(Arc::new(worlds.clone())), Arc::new(state.clone()));
     let monitor = Monitor::start(MonitorSetup {
         me,
         dir: dir.clone(),

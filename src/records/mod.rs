@@ -13,7 +13,7 @@
 //! | `removed_users` | what is deleted with a user |
 //! | `lookup`, `listing`, [`follow`] | [`Records`] answers questions about any call, on any node |
 //! | `stored`, `table`, `copies` | records, and those in memory |
-//! | `ledger`, `row_bytes`, `rules` | rows: their client, their bytes, and what each request means |
+//! | `ledger`, `row_bytes` | the client of rows and their encoding; [`crate::state::values::row_rules`] defines each request |
 
 mod accepted;
 mod adoption;
@@ -30,7 +30,6 @@ mod request;
 mod retries;
 mod root;
 mod row_bytes;
-mod rules;
 pub mod schedules;
 mod stored;
 mod table;
@@ -45,7 +44,6 @@ pub use copies::RecordCopies;
 pub use invoker::Invoker;
 pub use ledger::{CallLedger, LedgerError};
 pub use request::{FinishedCall, InvokeRequest};
-pub use rules::{RowDecision, decide};
 pub use stored::StoredRecord;
 
 use crate::calls::Calls;

@@ -10,8 +10,10 @@
 //! gateway ──────────────────▶ (Global)  └─▶ net ─▶ serve ─▶ driver of the owner
 //! ```
 //! `replica` and `values` are pure; `driver` is the one thread that does what they want, and `actor`
-//! starts it again when it fails.
+//! starts it again when it fails. Running calls use values through the traits in [`access`], and
+//! durable calls are stored through `rows`.
 
+pub mod access;
 mod actor;
 mod applying;
 pub mod catch_up;
@@ -26,7 +28,6 @@ pub mod global;
 mod grants;
 #[cfg(test)]
 mod late_tests;
-mod ledger;
 mod listing;
 pub mod local;
 pub mod metrics;
@@ -40,6 +41,7 @@ mod quota;
 mod rebuild;
 pub mod replica;
 mod row_ops;
+mod rows;
 mod serve;
 mod setup;
 #[cfg(test)]
@@ -54,6 +56,5 @@ mod trees;
 pub mod values;
 mod write_ids;
 
-pub use ledger::StateLedger;
 pub use setup::{State, StateSetup, StateStartError};
 pub use trees::StateTrees;

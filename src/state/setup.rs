@@ -12,6 +12,7 @@ use ractor::Actor;
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::timeout_at;
 
+use super::access::StateSpace;
 use super::actor::{DriverParts, ShardSupervisor};
 use super::client::StateClient;
 use super::driver::{DriverShared, INBOX, OwnedShards, ShardInput};
@@ -25,8 +26,8 @@ use super::tree_log::NodeSessions;
 use crate::config::StateOptions;
 use crate::consensus::Consensus;
 use crate::id::{Incarnation, NodeId};
-use crate::instance::StateSpace;
 use crate::net::{Net, ServiceId};
+use crate::telemetry;
 use crate::wire::decode;
 use crate::wire::shards::StateKey;
 use crate::wire::state::{ListValues, ListedValue, NodeAnswer, NodeQuestion};
@@ -274,7 +275,7 @@ impl State {
 /// Bytes that local copies may take, and those of one user.
 fn memory(options: &StateOptions) -> (u64, u64) {
     let memory = match options.memory_bytes {
-        0 => crate::instance::machine_memory() / 4,
+        0 => telemetry::memory::total_or_default() / 4,
         bytes => bytes,
     };
     match options.user_memory_bytes {

@@ -15,6 +15,11 @@ pub fn total() -> Result<u64, String> {
     Ok(limit.map_or(machine, |limit| limit.min(machine)))
 }
 
+/// Like [`total`], but assumes 4 GiB if the amount is unknown.
+pub fn total_or_default() -> u64 {
+    total().unwrap_or(4 << 30)
+}
+
 fn machine(meminfo: &str) -> Option<u64> {
     let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     line.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)

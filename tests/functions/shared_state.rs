@@ -10,12 +10,11 @@ use bytes::Bytes;
 use faasm::config::FunctionOptions;
 use faasm::errno::Errno;
 use faasm::id::{BlobHash, CallId, FunctionKey, Name};
-use faasm::instance::values::{
-    FetchRequest, MissingValue, PushContent, StateHost, UpcomingWrite, ValuePart,
-};
 use faasm::instance::{
     CallControl, CallDescription, EndReason, FunctionJob, FunctionSetup, Functions, JobOutcome,
-    StateSpace,
+};
+use faasm::state::access::{
+    FetchRequest, MissingValue, PushContent, StateHost, StateSpace, UpcomingWrite, ValuePart,
 };
 use faasm::state::local::{LocalTier, LocalTierSetup};
 use faasm::wire::calls::CallEntry;

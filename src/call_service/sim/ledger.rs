@@ -14,8 +14,9 @@ use super::life::NodeLife;
 use super::world::CallSimWorld;
 use crate::clock;
 use crate::id::{Name, NodeId};
-use crate::records::{CallLedger, LedgerError, RowDecision, decide};
+use crate::records::{CallLedger, LedgerError};
 use crate::rendezvous;
+use crate::state::values::row_rules::{RowDecision, decide};
 use crate::state::values::{ApplyFault, CallRows, FileId, ShardFileSystem};
 use crate::wire::records::{CallRow, ListRows, RowAnswer, RowChange, RowRequest};
 

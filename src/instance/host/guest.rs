@@ -3,7 +3,8 @@
 
 use wasmtime::{AsContextMut, Caller, Extern, Memory, Trap};
 
-use crate::instance::{InstanceState, yield_now};
+use crate::coop::yield_now;
+use crate::instance::InstanceState;
 
 /// Bytes copied before the others of this worker have their turn: some 50 µs.
 const PIECE: usize = 512 << 10;

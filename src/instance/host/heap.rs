@@ -7,9 +7,9 @@ use wasmtime::{AsContextMut, Caller, Func, TypedFunc, Val};
 use super::{calls, guest};
 use crate::errno::{CallError, Errno};
 use crate::instance::memory::handle::MemoryHandle;
-use crate::instance::memory::memfd::PAGE;
 use crate::instance::memory::regions::{InstanceRegions, RegionKind};
 use crate::instance::{InstanceState, exports, threads};
+use crate::memfd::PAGE;
 
 /// Allocates guest memory with the guest's own `malloc`; 0 when it has none left.
 /// `FAASM_ENOSYS` when the module does not export `malloc`. An error ends the call.

@@ -4,9 +4,10 @@
 use wasmtime::{Caller, Linker};
 
 use super::heap::map;
+use crate::coop::yield_now;
 use crate::errno::Errno;
+use crate::instance::InstanceState;
 use crate::instance::memory::regions::{InstanceRegions, RegionKind};
-use crate::instance::{InstanceState, yield_now};
 
 /// Bytes given back before others of this worker have their turn.
 const PIECE: u64 = 4 << 20;

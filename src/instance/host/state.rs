@@ -10,12 +10,13 @@ use super::state_key::GuestKey;
 use super::state_windows::{get, get_all, release};
 use super::waits::AwayGuard;
 use super::{calls, guest};
+use crate::coop::yield_now;
 use crate::errno::Errno;
-use crate::instance::values::{
+use crate::instance::InstanceState;
+use crate::state::access::{
     FetchRequest, LockMode, LockReach, MissingValue, PushContent, StateHost, UpcomingWrite,
     ValueCopy, ValuePart,
 };
-use crate::instance::{InstanceState, yield_now};
 
 /// Flag of `state_get`: fetch what changed, also when a copy is here.
 pub const PULL: u32 = 1;

@@ -8,9 +8,9 @@ use super::state::{CREATE, ImportOutcome, PULL, host, resting};
 use super::{guest, heap};
 use crate::errno::Errno;
 use crate::instance::InstanceState;
-use crate::instance::memory::memfd::PAGE;
 use crate::instance::memory::regions::{FileWindow, RegionKind};
-use crate::instance::values::{MissingValue, ValueCopy, ValuePart};
+use crate::memfd::PAGE;
+use crate::state::access::{MissingValue, ValueCopy, ValuePart};
 
 /// A pointer to all of a value; its size is written to the guest.
 pub async fn get_all(

@@ -5,7 +5,7 @@ use std::os::fd::AsFd;
 
 use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap, mmap_anonymous};
 
-use super::memfd::Memfd;
+use crate::memfd::Memfd;
 
 /// Maps `len` bytes of `file`, from `off` on, at `at`, shared with all who map them.
 ///

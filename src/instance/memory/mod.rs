@@ -7,14 +7,12 @@
 //! | `copying` | how long ranges are copied between two of them |
 //! | `budget` | how much there may be |
 //! | `cleaning`, `touched` | how it becomes clean for the next instance |
-//! | `memfd` | memory that several instances map |
 
 pub(super) mod budget;
 pub(super) mod cleaning;
 mod copying;
 pub mod handle;
 pub(super) mod mapping;
-pub mod memfd;
 pub(super) mod pins;
 pub mod regions;
 pub(super) mod sync;

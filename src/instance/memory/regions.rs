@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::mapping::{discard, map_shared, map_zeros};
-use super::memfd::{Memfd, PAGE};
+use crate::memfd::{Memfd, PAGE};
 
 /// A page of the machine, in bytes.
 const SMALL_PAGE: u64 = 4096;

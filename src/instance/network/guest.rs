@@ -14,7 +14,7 @@ use super::socket::{GuestSocket, SocketShare};
 use super::usage::BytePace;
 use super::{NetworkPolicy, NodeNetwork, resolve, rules};
 use crate::id::Name;
-use crate::instance::quota::MappingPermit;
+use crate::quota::MappingPermit;
 use crate::wire::function::FunctionEntry;
 
 /// How often the log says what was refused: a program may try for ever.

@@ -23,7 +23,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::config::FunctionOptions;
-use crate::instance::quota::MappingQuota;
+use crate::quota::MappingQuota;
 use rules::NetworkRule;
 use usage::{NetworkMetrics, NetworkUsers};
 

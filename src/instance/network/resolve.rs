@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs};
 use rustix::io::Errno;
 use tokio::runtime::Handle;
 
-use crate::instance::quota::MappingPermit;
+use crate::quota::MappingPermit;
 
 /// Most addresses of one name.
 const MAX_ADDRESSES: usize = 64;

@@ -18,7 +18,7 @@ use super::errors::of_io;
 use super::rules::NetworkProtocol;
 use super::usage::{BytePace, NetworkMetrics};
 use crate::busy_poll::BusyPoll;
-use crate::instance::quota::MappingPermit;
+use crate::quota::MappingPermit;
 
 /// Most bytes received at once: no datagram is longer.
 const MAX_RECEIVED: usize = 64 << 10;

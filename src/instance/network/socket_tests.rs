@@ -2,7 +2,7 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, UdpSocket as StdUdpSocket};
 
 use super::*;
-use crate::instance::quota::MappingQuota;
+use crate::quota::MappingQuota;
 
 const LOCALHOST: &str = "127.0.0.1:0";
 

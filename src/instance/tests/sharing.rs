@@ -10,9 +10,9 @@ use wasmtime::{Caller, Linker};
 use super::support::{FunctionFixture, TestCall, error, options, wait_until};
 use crate::errno::Errno;
 use crate::instance::host::heap;
-use crate::instance::memory::memfd::Memfd;
 use crate::instance::memory::regions::{FileWindow, RegionKind};
 use crate::instance::{EndReason, InstanceState};
+use crate::memfd::Memfd;
 use crate::wire::function::FunctionLimits;
 
 /// What the input's first byte selects.

@@ -19,8 +19,9 @@ use crate::id::{BlobHash, CallId, FunctionKey};
 use crate::instance::setup::FunctionSetup;
 use crate::instance::{
     CallControl, CallDescription, CallHost, ChainTarget, FunctionJob, Functions, InstanceState,
-    JobOutcome, ModuleSource, StateSpace,
+    JobOutcome, ModuleSource,
 };
+use crate::state::access::StateSpace;
 use crate::wire::calls::CallEntry;
 use crate::wire::function::{FunctionEntry, FunctionLimits};
 

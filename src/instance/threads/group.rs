@@ -15,13 +15,13 @@ use crate::budget::{ByteBudget, ByteShare};
 use crate::errno::{CallError, Errno};
 use crate::instance::ending::{ThreadExit, exit, stopped};
 use crate::instance::left::LeftByInstance;
-use crate::instance::memory::memfd::PAGE;
 use crate::instance::module::ReadyModule;
-use crate::instance::quota::{MappingPermit, MappingQuota};
 use crate::instance::resources::CallResources;
 use crate::instance::runner::InstanceRunner;
 use crate::instance::state::InstanceState;
 use crate::instance::wasm_instance::WasmInstance;
+use crate::memfd::PAGE;
+use crate::quota::{MappingPermit, MappingQuota};
 use crate::wire::function::FunctionSettings;
 
 /// What a thread is charged to the node's budget, in bytes: its instance, and what is usual of its native stack.

@@ -10,8 +10,8 @@ use super::group::ThreadGroup;
 use super::rewrite::HOOK_MODULE;
 use crate::instance::ending::ThreadExit;
 use crate::instance::host::wasi::errno;
-use crate::instance::memory::memfd::PAGE;
 use crate::instance::{GuestStop, InstanceState};
+use crate::memfd::PAGE;
 
 type Guest<'a> = Caller<'a, InstanceState>;
 

@@ -17,12 +17,13 @@ use tracing::Instrument;
 
 use super::run_queue::RunQueue;
 use crate::busy_poll::BusyPoll;
+use crate::coop::yield_now;
 use crate::instance::carrier::{GuestCarriers, others_wait};
 use crate::instance::count::TICK;
 use crate::instance::job::{CallControl, CallHost, ticks};
 use crate::instance::runner::InstanceRunner;
 use crate::instance::turns::{
-    ComputePace, LongCallPermit, LongCallTurns, SliceVerdict, WorkerClaim, yield_now,
+    ComputePace, LongCallPermit, LongCallTurns, SliceVerdict, WorkerClaim,
 };
 
 /// A lane that has run this long has had its slice: a thread that computes stops at the next tick, at any moment.

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::errno::Errno;
-use crate::instance::values::{LockMode, LockReach, StateHost};
+use crate::state::access::{LockMode, LockReach, StateHost};
 
 /// Pause before a thread asks again for a lock that was refused to its call as a deadlock.
 const RETRY: Duration = Duration::from_millis(2);

@@ -15,12 +15,11 @@ use super::push::{self, BytesToSend};
 use super::value::{UsedValue, write_all, write_part};
 use crate::errno::Errno;
 use crate::id::{CallId, Name};
-use crate::instance::StateHost;
-use crate::instance::values::{
-    CopyWriter, FetchRequest, LockMode, LockReach, MissingValue, PushContent, UpcomingWrite,
-    ValueCopy, ValuePart,
-};
 use crate::ranges::ByteRanges;
+use crate::state::access::{
+    CopyWriter, FetchRequest, LockMode, LockReach, MissingValue, PushContent, StateHost,
+    UpcomingWrite, ValueCopy, ValuePart,
+};
 use crate::state::global::Destination;
 use crate::wire::state::{MAX_PIECE, OwnerAnswer, ValueOp, WriteCondition, WriteOp};
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::LazyLock;
 
-use crate::instance::memory::memfd::PAGE;
+use crate::memfd::PAGE;
 use crate::ranges::ByteRanges;
 use crate::wire::state::{CHUNK, ValueVersion, chunk_hash};
 

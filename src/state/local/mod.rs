@@ -40,8 +40,8 @@ use waits::WaitGraph;
 
 use super::global::{GlobalLocks, GlobalTier};
 use crate::id::{CallId, Name};
-use crate::instance::quota::MappingQuota;
-use crate::instance::{StateHost, StateSpace};
+use crate::quota::MappingQuota;
+use crate::state::access::{StateHost, StateSpace};
 use crate::wire::shards::StateKey;
 
 /// A copy that nobody uses is dropped after one to two such periods.

@@ -12,9 +12,9 @@ use super::pull::{self, OverwriteRule, PullRequest};
 use super::table::CopySlot;
 use super::{nearby, scan};
 use crate::errno::Errno;
-use crate::instance::memory::memfd::Memfd;
-use crate::instance::values::{LockMode, MissingValue, ValuePart};
+use crate::memfd::Memfd;
 use crate::net::ReplyBody;
+use crate::state::access::{LockMode, MissingValue, ValuePart};
 use crate::state::global::Destination;
 use crate::wire::state::{CHUNK, MAX_PIECE, MAX_VALUE, PulledBytes, ValueVersion, WriteOp};
 

@@ -14,7 +14,7 @@ use super::pull::stat;
 use super::table::CopySlot;
 use super::{LocalTierShared, scan};
 use crate::errno::Errno;
-use crate::instance::quota::MappingPermit;
+use crate::quota::MappingPermit;
 use crate::ranges::ByteRanges;
 use crate::state::global::Destination;
 

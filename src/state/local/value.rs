@@ -12,8 +12,8 @@ use super::call_resources::CallHoldings;
 use super::copy::LocalCopy;
 use super::pull::{self, PullRequest};
 use crate::errno::Errno;
-use crate::instance::memory::memfd::Memfd;
-use crate::instance::values::{CopyWriter, MissingValue, ValueCopy, ValuePart};
+use crate::memfd::Memfd;
+use crate::state::access::{CopyWriter, MissingValue, ValueCopy, ValuePart};
 use crate::wire::state::{CHUNK, MAX_VALUE};
 
 /// The copy of a value as one call uses it: see [`ValueCopy`].

@@ -5,11 +5,11 @@ use bytes::Bytes;
 use super::change::{ShardChangeRecord, WriteEffect};
 use super::head::KeyHead;
 use super::read::ReadPlan;
+use super::row_rules::{self, RowDecision};
 use super::rows::RowPlace;
 use super::sessions::WriteStatus;
 use super::staged::StagedBytes;
 use super::table::{KEY_COST, ShardValues};
-use crate::records::{self, RowDecision};
 use crate::wire::locks::LockMode;
 use crate::wire::records::{MAX_ROW_PIECE, RowAnswer, RowRequest};
 use crate::wire::shards::StateKey;
@@ -163,7 +163,7 @@ impl ShardValues {
             return refuse(OpRefusal::Invalid("the bytes beside a call".into()));
         }
         let stored = self.rows.get(request.call);
-        match records::decide(stored.map(|stored| &stored.row), &request.op, bytes) {
+        match row_rules::decide(stored.map(|stored| &stored.row), &request.op, bytes) {
             RowDecision::Answer(answer) => {
                 let (places, skip) = self.rows.beside(request).unwrap_or_default();
                 OpDecision::Row(answer, places, skip)

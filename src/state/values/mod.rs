@@ -28,6 +28,7 @@ mod chunks;
 mod decide;
 mod head;
 mod read;
+pub mod row_rules;
 mod rows;
 mod sessions;
 mod snapshots;

@@ -12,7 +12,7 @@ use crate::instance::host::state::ImportOutcome;
 use crate::instance::host::state_key::GuestKey;
 use crate::instance::host::state_windows;
 use crate::instance::host::{calls, guest};
-use crate::instance::values::{
+use crate::state::access::{
     FetchRequest, LockMode, LockReach, MissingValue, PushContent, UpcomingWrite, ValueCopy,
     ValuePart,
 };

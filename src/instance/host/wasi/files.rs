@@ -491,7 +491,7 @@ async fn list(
             break;
         }
         cookie = next;
-        crate::instance::yield_now().await;
+        crate::coop::yield_now().await;
     }
     guest::write_u32(caller, used, filled)?;
     Ok(())

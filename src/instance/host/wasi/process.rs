@@ -4,8 +4,9 @@ use rand::RngCore;
 use wasmtime::{Caller, Linker};
 
 use super::{MODULE, errno};
+use crate::coop::yield_now;
 use crate::instance::host::guest;
-use crate::instance::{GuestStop, InstanceState, yield_now};
+use crate::instance::{GuestStop, InstanceState};
 
 /// Random bytes made before the others of this worker have their turn.
 const RANDOM_PIECE: usize = 16 << 10;

@@ -13,10 +13,11 @@ use super::errors::{WasiFailure, WasiResult, answer, errno};
 use super::files::wait;
 use super::poll::MAX_SLEEP;
 use super::{Ahead, MODULE, of, stdout};
+use crate::coop::yield_now;
+use crate::instance::InstanceState;
 use crate::instance::files::SpaceFile;
 use crate::instance::files::made::DeviceFile;
 use crate::instance::host::{guest, sockets, waits};
-use crate::instance::{InstanceState, yield_now};
 
 /// Most buffers of one call, as POSIX's IOV_MAX.
 pub const MAX_BUFFERS: u32 = 1024;

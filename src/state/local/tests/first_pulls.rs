@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use super::memory::Memory;
 use super::{MappedValue, TierFixture, call, key, set_part};
 use crate::errno::Errno;
-use crate::instance::values::{MissingValue, PushContent, ValuePart};
 use crate::net::ReplyBody;
+use crate::state::access::{MissingValue, PushContent, ValuePart};
 use crate::state::global::{Destination, GlobalTier, StateError};
 use crate::wire::shards::StateKey;
 use crate::wire::state::{

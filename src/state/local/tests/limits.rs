@@ -6,8 +6,8 @@ use futures_util::FutureExt;
 
 use super::{MappedValue, TierFixture, call, key, set, set_part};
 use crate::errno::Errno;
-use crate::instance::memory::memfd::PAGE;
-use crate::instance::values::{FetchRequest, MissingValue, PushContent, ValuePart};
+use crate::memfd::PAGE;
+use crate::state::access::{FetchRequest, MissingValue, PushContent, ValuePart};
 
 #[tokio::test]
 async fn clean_copies_that_nobody_uses_make_room_and_others_do_not() {

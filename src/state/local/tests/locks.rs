@@ -8,8 +8,7 @@ use futures_util::FutureExt;
 use super::{MappedValue, TierFixture, call, key};
 use crate::errno::Errno;
 use crate::id::{CallId, Name};
-use crate::instance::StateSpace;
-use crate::instance::values::{FetchRequest, LockMode, LockReach, PushContent, StateHost};
+use crate::state::access::{FetchRequest, LockMode, LockReach, PushContent, StateHost, StateSpace};
 
 const SOON: Option<Duration> = Some(Duration::from_millis(5));
 

@@ -18,9 +18,10 @@ use memory::{Locks, Memory};
 use super::{LocalTier, LocalTierSetup};
 use crate::errno::Errno;
 use crate::id::{CallId, Name};
-use crate::instance::StateSpace;
-use crate::instance::memory::memfd::PAGE;
-use crate::instance::values::{MissingValue, StateHost, UpcomingWrite, ValueCopy, ValuePart};
+use crate::memfd::PAGE;
+use crate::state::access::{
+    MissingValue, StateHost, StateSpace, UpcomingWrite, ValueCopy, ValuePart,
+};
 use crate::state::global::GlobalTier;
 use crate::wire::shards::StateKey;
 

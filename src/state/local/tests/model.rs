@@ -12,9 +12,9 @@ use super::super::copy::LocalCopy;
 use super::super::metrics::LocalTierMetrics;
 use super::super::scan::changed;
 use super::{MappedValue, TierFixture, call, key, set, set_part};
-use crate::instance::memory::memfd::Memfd;
-use crate::instance::quota::MappingQuota;
-use crate::instance::values::{FetchRequest, PushContent, ValuePart};
+use crate::memfd::Memfd;
+use crate::quota::MappingQuota;
+use crate::state::access::{FetchRequest, PushContent, ValuePart};
 use crate::wire::state::{CHUNK, chunk_hash};
 
 const SIZE: usize = CHUNK as usize;

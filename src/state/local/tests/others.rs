@@ -6,8 +6,8 @@ use futures_util::FutureExt;
 
 use super::{MappedValue, TierFixture, call, key, set, set_part};
 use crate::errno::Errno;
-use crate::instance::memory::memfd::PAGE;
-use crate::instance::values::{
+use crate::memfd::PAGE;
+use crate::state::access::{
     FetchRequest, LockMode, LockReach, MissingValue, PushContent, UpcomingWrite, ValuePart,
 };
 use crate::wire::shards::StateKey;
@@ -382,7 +382,7 @@ async fn no_user_takes_the_files_of_all() {
     let world = TierFixture::new();
     let node = world.small_node(1 << 40, 1 << 40, 20);
     let name = crate::id::Name::new("another").unwrap();
-    let open = || crate::instance::StateSpace::open(&node, crate::id::CallId::random(), &name);
+    let open = || crate::state::access::StateSpace::open(&node, crate::id::CallId::random(), &name);
     let clean = StateKey { user: "another".into(), key: "clean".into() };
     world.memory.put(&clean, b"x");
     drop(MappedValue::get(&open(), "clean").await.unwrap());

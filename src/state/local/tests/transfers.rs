@@ -2,7 +2,7 @@
 
 use super::{MappedValue, TierFixture, call, key, set, set_part};
 use crate::errno::Errno;
-use crate::instance::values::{
+use crate::state::access::{
     FetchRequest, LockMode, LockReach, MissingValue, PushContent, ValuePart,
 };
 use crate::wire::state::CHUNK;

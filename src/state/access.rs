@@ -1,5 +1,5 @@
-//! State as a running instance sees it: the seam between the function component and whoever keeps
-//! values. It knows nothing of clusters.
+//! The interface through which a running call accesses state. [`local`](super::local) implements it,
+//! and it is the only part of `state` that `instance` uses.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -8,9 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-use super::memory::memfd::Memfd;
 use crate::errno::Errno;
 use crate::id::{CallId, Name};
+use crate::memfd::Memfd;
 
 /// Gives calls their view of the state.
 pub trait StateSpace: Send + Sync {

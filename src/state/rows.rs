@@ -1,0 +1,94 @@
+//! The client side of rows, in which the shards store durable calls. `row_ops` is the server side.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use tokio::time::timeout_at;
+
+use super::global::{Destination, StateError};
+use super::row_ops::RowPage;
+use super::setup::State;
+use crate::id::{Name, NodeId};
+use crate::net::ServiceId;
+use crate::wire::decode;
+use crate::wire::records::{CallRow, ListRows, RowAnswer, RowRequest, row_key};
+use crate::wire::shards::SHARDS;
+use crate::wire::state::{NodeAnswer, NodeQuestion, OwnerAnswer, ValueOp};
+
+/// Pause before an incomplete listing is repeated.
+const LIST_PAUSE: Duration = Duration::from_millis(100);
+
+impl State {
+    /// Sends a request and its body to the primary of the row's shard, retrying until the deadline.
+    pub async fn request_row(
+        &self,
+        request: RowRequest,
+        body: Bytes,
+        deadline: Instant,
+    ) -> Result<(RowAnswer, Bytes), StateError> {
+        let to = Destination { key: Arc::new(row_key(request.call)), proof: None, deadline };
+        match self.client().ask(&to, ValueOp::Row(Box::new(request)), body).await? {
+            (OwnerAnswer::Row(answer), bytes) => Ok((*answer, bytes)),
+            _ => Err(StateError::Unavailable("the owner answered another question".into())),
+        }
+    }
+
+    /// Deletes the rows of a user's requests before `before_us` from the shards that this node serves.
+    pub fn forget_rows(&self, user: &Name, before_us: u64) {
+        self.own_shards().forget_rows(user.as_str(), before_us);
+    }
+
+    /// Returns up to `most` rows that need a coordinator, from the shards that this node serves.
+    pub async fn deserted_rows(&self, most: usize) -> Vec<CallRow> {
+        self.own_shards().deserted(most).await
+    }
+
+    /// Lists the rows of all shards, newest first. Fails if a shard is not served by the deadline.
+    pub async fn list_rows(
+        &self,
+        list: ListRows,
+        deadline: Instant,
+    ) -> Result<Vec<CallRow>, StateError> {
+        loop {
+            let (rows, covered) = self.list_rows_once(&list, deadline).await;
+            if covered.count() == u32::from(SHARDS) {
+                return Ok(rows);
+            }
+            // After a start or a failover, some shards are served only a moment later.
+            if Instant::now() + LIST_PAUSE >= deadline {
+                let why = format!("only {} of {SHARDS} shards are available", covered.count());
+                return Err(StateError::Unavailable(why));
+            }
+            tokio::time::sleep(LIST_PAUSE).await;
+        }
+    }
+
+    /// Queries each primary once.
+    async fn list_rows_once(&self, list: &ListRows, deadline: Instant) -> RowPage {
+        let (me, net, consensus) = self.ways();
+        let shards = consensus.shards();
+        let nodes: BTreeSet<NodeId> = shards.iter().map(|(_, shard)| shard.owner).collect();
+        let asked = nodes.into_iter().map(|node| async move {
+            if node == me {
+                let own = self.own_shards().list_rows(list.clone());
+                return timeout_at(deadline.into(), own).await.ok();
+            }
+            let (request, none) = (NodeQuestion::Rows(list.clone()), Bytes::new());
+            let reply = net.request(node, ServiceId::State, &request, none, deadline).await;
+            match decode("calls", &reply.ok()?.head).ok()? {
+                NodeAnswer::Rows(rows, shards) => Some((rows, shards)),
+                _ => None,
+            }
+        });
+        let (mut all, mut covered) = RowPage::default();
+        for (rows, shards) in join_all(asked).await.into_iter().flatten() {
+            all.extend(rows);
+            covered = covered.union(shards);
+        }
+        list.cut(&mut all);
+        (all, covered)
+    }
+}
