@@ -5,8 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use wasmtime::{Caller, Extern, Linker, Ref};
 
-use super::guest;
 use super::wasi::stdout;
+use super::{guest, imports};
 use crate::errno::{CallError, Errno};
 use crate::id::MAX_NAME_LEN;
 use crate::instance::{ChainTarget, GuestStop, GuestThread, InstanceState};
@@ -20,90 +20,46 @@ type CallCode = wasmtime::Result<i32>;
 
 /// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    let module = "faasm";
-    linker.func_wrap(module, "input_size", |caller: Caller<'_, InstanceState>| {
-        size(caller.data().call.input.len())
-    })?;
-    linker.func_wrap_async(module, "input_read", |mut caller, (at, len): (u32, u32)| {
-        Box::new(async move { input_read(&mut caller, at, len).await })
-    })?;
-    linker.func_wrap_async(module, "output_write", |mut caller, (at, len): (u32, u32)| {
-        Box::new(async move { code(output_write(&mut caller, at, len).await) })
-    })?;
-    linker.func_wrap_async(
-        module,
-        "chain_name",
-        |mut caller, (name, name_len, input, len): (u32, u32, u32, u32)| {
-            Box::new(async move {
-                let name = match name_len as usize {
-                    1..=MAX_NAME_LEN => guest::read(&mut caller, name, name_len)?,
-                    _ => return Ok(Errno::Inval.code()),
-                };
-                code(chain_name(&mut caller, &name, input, len).await)
-            })
-        },
-    )?;
-    linker.func_wrap_async(
-        module,
-        "chain_mpi",
-        |mut caller, (name, name_len, ranks, input, len): (u32, u32, u32, u32, u32)| {
-            Box::new(async move {
-                let name = match name_len as usize {
-                    1..=MAX_NAME_LEN => guest::read(&mut caller, name, name_len)?,
-                    _ => return Ok(Errno::Inval.code()),
-                };
-                let Ok(name) = std::str::from_utf8(&name) else { return Ok(Errno::Inval.code()) };
-                code(chain(&mut caller, ChainTarget::Ranks(name, ranks), input, len).await)
-            })
-        },
-    )?;
-    linker.func_wrap_async(
-        module,
-        "chain_ptr",
-        |mut caller, (index, input, len): (u32, u32, u32)| {
-            Box::new(async move {
-                code(chain(&mut caller, ChainTarget::Table(index), input, len).await)
-            })
-        },
-    )?;
-    linker.func_wrap(module, "cancel", |caller: Caller<'_, InstanceState>, call: u32| {
-        caller.data().host.cancel(call).map_or_else(Errno::code, |()| 0)
-    })?;
-    add_waits(linker, module)
-}
-
-fn add_waits(linker: &mut Linker<InstanceState>, module: &str) -> wasmtime::Result<()> {
-    linker.func_wrap_async(module, "await", |mut caller, (call, ms): (u32, i64)| {
-        Box::new(async move { Ok::<_, wasmtime::Error>(wait(&mut caller, call, ms).await) })
-    })?;
-    linker.func_wrap_async(module, "await_any", |mut caller, (ids, n, ms): (u32, u32, i64)| {
-        Box::new(async move { wait_any(&mut caller, ids, n, ms).await })
-    })?;
-    linker.func_wrap_async(module, "output_size", |mut caller, (call,): (u32,)| {
-        Box::new(async move {
-            let fetched = output(&mut caller, call).await;
-            Ok::<_, wasmtime::Error>(match fetched {
-                Ok(bytes) => i64::try_from(bytes.len()).unwrap_or(i64::MAX),
-                Err(error) => i64::from(error.code()),
-            })
-        })
-    })?;
-    linker.func_wrap_async(module, "output_read", |mut caller, params: (u32, u32, u32)| {
-        Box::new(async move {
-            let (call, at, len) = params;
+    imports!(linker, "faasm", |caller| {
+        sync "input_size"() -> i32 => Ok(size(caller.data().call.input.len()));
+        async "input_read"(at: u32, len: u32) -> i32 => input_read(&mut caller, at, len).await;
+        async "output_write"(at: u32, len: u32) -> i32 =>
+            code(output_write(&mut caller, at, len).await);
+        async "chain_name"(name: u32, name_len: u32, input: u32, len: u32) -> i32 => {
+            let name = match name_len as usize {
+                1..=MAX_NAME_LEN => guest::read(&mut caller, name, name_len)?,
+                _ => return Ok(Errno::Inval.code()),
+            };
+            code(chain_name(&mut caller, &name, input, len).await)
+        };
+        async "chain_mpi"(name: u32, name_len: u32, ranks: u32, input: u32, len: u32) -> i32 => {
+            let name = match name_len as usize {
+                1..=MAX_NAME_LEN => guest::read(&mut caller, name, name_len)?,
+                _ => return Ok(Errno::Inval.code()),
+            };
+            let Ok(name) = std::str::from_utf8(&name) else { return Ok(Errno::Inval.code()) };
+            code(chain(&mut caller, ChainTarget::Ranks(name, ranks), input, len).await)
+        };
+        async "chain_ptr"(index: u32, input: u32, len: u32) -> i32 =>
+            code(chain(&mut caller, ChainTarget::Table(index), input, len).await);
+        sync "cancel"(call: u32) -> i32 =>
+            Ok(caller.data().host.cancel(call).map_or_else(Errno::code, |()| 0));
+        async "await"(call: u32, ms: i64) -> i32 => Ok(wait(&mut caller, call, ms).await);
+        async "await_any"(ids: u32, n: u32, ms: i64) -> i32 =>
+            wait_any(&mut caller, ids, n, ms).await;
+        async "output_size"(call: u32) -> i64 => match output(&mut caller, call).await {
+            Ok(bytes) => Ok(i64::try_from(bytes.len()).unwrap_or(i64::MAX)),
+            Err(error) => Ok(i64::from(error.code())),
+        };
+        async "output_read"(call: u32, at: u32, len: u32) -> i32 =>
             match output(&mut caller, call).await {
                 Ok(bytes) => copy_out(&mut caller, &bytes, at, len).await,
                 Err(error) => Ok(error.code()),
-            }
-        })
-    })?;
-    linker.func_wrap(module, "error_size", |caller: Caller<'_, InstanceState>, call: u32| {
-        match caller.data().host.error_text(call) {
-            Ok(text) => size(text.len()),
-            Err(error) => error.code(),
-        }
-    })?;
-    linker.func_wrap(module, "error_read", error_read)?;
+            };
+        sync "error_size"(call: u32) -> i32 =>
+            Ok(caller.data().host.error_text(call).map_or_else(Errno::code, |it| size(it.len())));
+        sync "error_read"(call: u32, at: u32, len: u32) -> i32 => error_read(caller, call, at, len);
+    });
     Ok(())
 }
 

@@ -3,17 +3,15 @@
 use bytes::Bytes;
 use wasmtime::{Caller, Linker};
 
-use super::guest;
 use super::wasi::files::wait;
 use super::wasi::{self, WasiFailure, WasiResult, answer, errno};
+use super::{guest, imports};
 use crate::errno::Errno;
 use crate::files::change::TreeChange;
 use crate::files::{FileError, MAX_PATCH};
 use crate::instance::InstanceState;
 use crate::instance::files::SpaceFile;
 
-/// The module of these imports.
-const MODULE: &str = "faasm";
 /// Size of a part in the guest's list: where it goes, its length, its address.
 const PART: u32 = 16;
 /// Most bytes of all parts: they are in the host's memory meanwhile.
@@ -21,34 +19,22 @@ const MAX_BYTES: u64 = 256 << 20;
 
 /// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    linker.func_wrap_async(MODULE, "file_version", |mut caller, (fd,): (u32,)| {
-        Box::new(async move {
-            let version = match file(&mut caller, fd) {
-                Ok(file) => wait(&mut caller, file.mount.version(file.copy.number)).await,
-                Err(_) => return Ok(i64::from(Errno::Inval.code())),
+    imports!(linker, "faasm", |caller| {
+        async "file_version"(fd: u32) -> i64 => {
+            let Ok(file) = file(&mut caller, fd) else { return Ok(Errno::Inval.code().into()) };
+            Ok(long(wait(&mut caller, file.mount.version(file.copy.number)).await))
+        };
+        async "file_write_if"(fd: u32, version: u64, parts: u32, count: u32, len: u64) -> i64 => {
+            let Ok(file) = file(&mut caller, fd) else { return Ok(Errno::Inval.code().into()) };
+            let Some(parts) = read_parts(&mut caller, parts, count).await? else {
+                return Ok(i64::from(Errno::TooBig.code()));
             };
-            Ok::<_, wasmtime::Error>(long(version))
-        })
-    })?;
-    linker.func_wrap_async(
-        MODULE,
-        "file_write_if",
-        |mut caller, (fd, version, parts, count, len): (u32, u64, u32, u32, u64)| {
-            Box::new(async move {
-                let Ok(file) = file(&mut caller, fd) else {
-                    return Ok(i64::from(Errno::Inval.code()));
-                };
-                let Some(parts) = read_parts(&mut caller, parts, count).await? else {
-                    return Ok(i64::from(Errno::TooBig.code()));
-                };
-                let write = file.mount.patch_file(&file.copy, version, (parts, len));
-                Ok::<_, wasmtime::Error>(long(wait(&mut caller, write).await))
-            })
-        },
-    )?;
-    linker.func_wrap_async(MODULE, "file_mode", |mut caller, (fd, mode): (u32, u32)| {
-        Box::new(async move { answer(set_mode(&mut caller, fd, mode).await) })
-    })?;
+            let write = file.mount.patch_file(&file.copy, version, (parts, len));
+            Ok(long(wait(&mut caller, write).await))
+        };
+        async "file_mode"(fd: u32, mode: u32) -> i32 =>
+            answer(set_mode(&mut caller, fd, mode).await);
+    });
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 
 use wasmtime::{Caller, Linker};
 
-use super::guest;
+use super::{guest, imports};
 use crate::errno::Errno;
 use crate::instance::InstanceState;
 use crate::instance::libraries::{self, LibraryPlace, LibraryResult, MAX_SIZE, Place};
@@ -24,114 +24,104 @@ type Guest<'a> = Caller<'a, InstanceState>;
 
 /// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    let module = "faasm";
-    linker.func_wrap_async(
-        module,
-        "library_load",
-        |mut caller, (at, len, into): (u32, u32, u32)| {
-            Box::new(async move {
-                let loaded = match read(&mut caller, at, len).await? {
-                    Ok(bytes) => libraries::load(&mut caller, bytes).await?,
-                    Err(why) => Err(why),
-                };
-                caller.data_mut().growth.discharge(len.into());
-                let library = code(&mut caller, loaded)?;
-                if library >= 0 {
-                    tell_needs(&mut caller, library.cast_unsigned(), into)?;
-                }
-                Ok::<_, wasmtime::Error>(library)
-            })
-        },
-    )?;
-    linker.func_wrap_async(
-        module,
-        "library_renew",
-        |mut caller, (library, at, len): (u32, u32, u32)| {
-            Box::new(async move {
-                let same = match read(&mut caller, at, len).await? {
-                    Ok(bytes) => libraries::renew(&mut caller, library as usize, bytes).await?,
-                    Err(_) => false,
-                };
-                caller.data_mut().growth.discharge(len.into());
-                Ok::<_, wasmtime::Error>(if same { 0 } else { Errno::Stale.code() })
-            })
-        },
-    )?;
-    linker.func_wrap_async(
-        module,
-        "library_bind",
-        |mut caller, params: (u32, u32, u32, u32, u32, u32)| {
-            Box::new(async move { bind(&mut caller, params).await })
-        },
-    )?;
-    linker.func_wrap(
-        module,
-        "library_share",
-        |mut caller: Guest<'_>, library: u32, is_open: u32| {
-            let libraries = &mut caller.data_mut().libraries;
-            match is_open {
-                0 => libraries.hide(library as usize),
-                _ => libraries.share(library as usize),
+    imports!(linker, "faasm", |caller| {
+        async "library_load"(at: u32, len: u32, into: u32) -> i32 => {
+            let loaded = match read(&mut caller, at, len).await? {
+                Ok(bytes) => libraries::load(&mut caller, bytes).await?,
+                Err(why) => Err(why),
+            };
+            caller.data_mut().growth.discharge(len.into());
+            let library = code(&mut caller, loaded)?;
+            if library >= 0 {
+                tell_needs(&mut caller, library.cast_unsigned(), into)?;
             }
-        },
-    )?;
-    linker.func_wrap(module, "library_link", |mut caller: Guest<'_>, at: u32, len: u32| {
-        let name = guest::read(&mut caller, at, len.min(MAX_NAME))?;
-        if caller.data_mut().growth.charge(name.len() as u64 + 100) {
-            caller.data_mut().libraries.link(String::from_utf8_lossy(&name).into_owned());
-        }
-        Ok(())
-    })?;
-    add_names(linker, module)
+            Ok(library)
+        };
+        async "library_renew"(library: u32, at: u32, len: u32) -> i32 => {
+            let same = match read(&mut caller, at, len).await? {
+                Ok(bytes) => libraries::renew(&mut caller, library as usize, bytes).await?,
+                Err(_) => false,
+            };
+            caller.data_mut().growth.discharge(len.into());
+            Ok(if same { 0 } else { Errno::Stale.code() })
+        };
+        async "library_bind"(
+            library: u32, memory: u32, needed: u32, count: u32, how: u32, into: u32,
+        ) -> i32 => bind(&mut caller, (library, memory, needed, count, how, into)).await;
+        sync "library_share"(library: u32, is_open: u32) -> () => {
+            match is_open {
+                0 => caller.data_mut().libraries.hide(library as usize),
+                _ => caller.data_mut().libraries.share(library as usize),
+            }
+            Ok(())
+        };
+        sync "library_link"(at: u32, len: u32) -> () => link(&mut caller, at, len);
+        sync "library_needed"(library: u32, into: u32, room: u32) -> i32 =>
+            needed_names(&mut caller, library, into, room);
+        sync "library_find"(place: i32, at: u32, len: u32) -> i64 =>
+            find(&mut caller, place, at, len);
+        sync "library_about"(address: u32, about: u32, into: u32, room: u32) -> i32 =>
+            describe(&mut caller, address, about, into, room);
+        sync "library_said"(into: u32, room: u32) -> i32 => {
+            let said = std::mem::take(&mut caller.data_mut().libraries.said);
+            put(&mut caller, &said, into, room)
+        };
+    });
+    Ok(())
 }
 
-fn add_names(linker: &mut Linker<InstanceState>, module: &str) -> wasmtime::Result<()> {
-    linker.func_wrap(
-        module,
-        "library_needed",
-        |mut caller: Guest<'_>, library: u32, into: u32, room: u32| {
-            let needs = caller.data().libraries.needs(library as usize);
-            let names = needs
-                .map(|it| it.libraries.iter().flat_map(|name| [name, "\0"]).collect::<String>());
-            put(&mut caller, &names.unwrap_or_default(), into, room)
-        },
-    )?;
-    linker.func_wrap(
-        module,
-        "library_find",
-        |mut caller: Guest<'_>, place: i32, at: u32, len: u32| {
-            let name = guest::read(&mut caller, at, len.min(MAX_NAME))?;
-            let place = match place {
-                EVERYWHERE => Place::Everywhere,
-                BEHIND => Place::Behind,
-                library => Place::In(library as usize),
-            };
-            let found = match std::str::from_utf8(&name) {
-                Ok(name) => libraries::find(&mut caller, place, name),
-                Err(_) => Ok(None),
-            };
-            match found {
-                Ok(pointer) => Ok(pointer.map_or(-1, i64::from)),
-                Err(why) => code::<usize>(&mut caller, Err(why)).map(i64::from),
-            }
-        },
-    )?;
-    linker.func_wrap(
-        module,
-        "library_about",
-        |mut caller: Guest<'_>, address: u32, about: u32, into: u32, room: u32| {
-            let Ok(Some(found)) = libraries::about(&mut caller, address) else { return Ok(-1) };
-            let library = found.library.and_then(|it| u32::try_from(it).ok()).unwrap_or(u32::MAX);
-            guest::write_u32(&mut caller, about, library)?;
-            guest::write_u32(&mut caller, about.wrapping_add(4), found.at)?;
-            put(&mut caller, &found.name, into, room)
-        },
-    )?;
-    linker.func_wrap(module, "library_said", |mut caller: Guest<'_>, into: u32, room: u32| {
-        let said = std::mem::take(&mut caller.data_mut().libraries.said);
-        put(&mut caller, &said, into, room)
-    })?;
+fn link(caller: &mut Guest<'_>, at: u32, len: u32) -> wasmtime::Result<()> {
+    let name = guest::read(caller, at, len.min(MAX_NAME))?;
+    if caller.data_mut().growth.charge(name.len() as u64 + 100) {
+        caller.data_mut().libraries.link(String::from_utf8_lossy(&name).into_owned());
+    }
     Ok(())
+}
+
+/// Writes the NUL-terminated names of a library's dependencies.
+fn needed_names(
+    caller: &mut Guest<'_>,
+    library: u32,
+    into: u32,
+    room: u32,
+) -> wasmtime::Result<i32> {
+    let needs = caller.data().libraries.needs(library as usize);
+    let names =
+        needs.map(|it| it.libraries.iter().flat_map(|name| [name, "\0"]).collect::<String>());
+    put(caller, &names.unwrap_or_default(), into, room)
+}
+
+/// Returns the address of a symbol, or -1 if it is not defined.
+fn find(caller: &mut Guest<'_>, place: i32, at: u32, len: u32) -> wasmtime::Result<i64> {
+    let name = guest::read(caller, at, len.min(MAX_NAME))?;
+    let place = match place {
+        EVERYWHERE => Place::Everywhere,
+        BEHIND => Place::Behind,
+        library => Place::In(library as usize),
+    };
+    let found = match std::str::from_utf8(&name) {
+        Ok(name) => libraries::find(caller, place, name),
+        Err(_) => Ok(None),
+    };
+    match found {
+        Ok(pointer) => Ok(pointer.map_or(-1, i64::from)),
+        Err(why) => code::<usize>(caller, Err(why)).map(i64::from),
+    }
+}
+
+/// Writes the library, address and name of the symbol at an address, for `dladdr`.
+fn describe(
+    caller: &mut Guest<'_>,
+    address: u32,
+    about: u32,
+    into: u32,
+    room: u32,
+) -> wasmtime::Result<i32> {
+    let Ok(Some(found)) = libraries::about(caller, address) else { return Ok(-1) };
+    let library = found.library.and_then(|it| u32::try_from(it).ok()).unwrap_or(u32::MAX);
+    guest::write_u32(caller, about, library)?;
+    guest::write_u32(caller, about.wrapping_add(4), found.at)?;
+    put(caller, &found.name, into, room)
 }
 
 /// The bytes of a library, which are charged to the caller while it waits.

@@ -4,6 +4,7 @@
 use wasmtime::{Caller, Linker};
 
 use super::heap::map;
+use super::imports;
 use crate::coop::yield_now;
 use crate::errno::Errno;
 use crate::instance::InstanceState;
@@ -26,40 +27,28 @@ type Guest<'a> = Caller<'a, InstanceState>;
 
 /// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    let module = "faasm";
-    // For guests that export no `malloc`: they made their first allocation, which `map` else does.
-    linker.func_wrap(module, "heap_claimed", |mut caller: Guest<'_>| {
-        caller.data_mut().primed = true
-    })?;
-    linker.func_wrap_async(module, "memory_map", |mut caller, (len,): (u32,)| {
-        Box::new(async move { map_private(&mut caller, len).await })
-    })?;
-    linker.func_wrap_async(module, "memory_unmap", |mut caller, (at,): (u32,)| {
-        Box::new(async move {
+    imports!(linker, "faasm", |caller| {
+        // For guests that export no `malloc`: they made their first allocation, which `map` else does.
+        sync "heap_claimed"() -> () => {
+            caller.data_mut().primed = true;
+            Ok(())
+        };
+        async "memory_map"(len: u32) -> i64 => map_private(&mut caller, len).await;
+        async "memory_unmap"(at: u32) -> i32 => {
             let len = caller.data().regions.private(at.into()).unwrap_or(0);
-            Ok::<_, wasmtime::Error>(release(&mut caller, at.into(), len).await)
-        })
-    })?;
-    linker.func_wrap_async(module, "memory_release", |mut caller, (at, len): (u32, u32)| {
-        Box::new(async move {
-            Ok::<_, wasmtime::Error>(release(&mut caller, at.into(), len.into()).await)
-        })
-    })?;
-    linker.func_wrap_async(module, "memory_discard", |mut caller, (at, len): (u32, u32)| {
-        Box::new(async move {
+            Ok(release(&mut caller, at.into(), len).await)
+        };
+        async "memory_release"(at: u32, len: u32) -> i32 =>
+            Ok(release(&mut caller, at.into(), len.into()).await);
+        async "memory_discard"(at: u32, len: u32) -> i32 => {
             let discarded = discard(&mut caller, at.into(), len.into()).await;
-            Ok::<_, wasmtime::Error>(if discarded { 0 } else { Errno::Inval.code() })
-        })
-    })?;
-    linker.func_wrap_async(module, "memory_break", |mut caller, (at,): (u32,)| {
-        Box::new(async move {
-            let moved = move_break(&mut caller, at.into()).await?;
-            Ok::<_, wasmtime::Error>(match moved {
-                Ok(at) => i64::try_from(at).unwrap_or(i64::MAX),
-                Err(error) => error.code().into(),
-            })
-        })
-    })?;
+            Ok(if discarded { 0 } else { Errno::Inval.code() })
+        };
+        async "memory_break"(at: u32) -> i64 => match move_break(&mut caller, at.into()).await? {
+            Ok(at) => Ok(i64::try_from(at).unwrap_or(i64::MAX)),
+            Err(error) => Ok(i64::from(error.code())),
+        };
+    });
     Ok(())
 }
 

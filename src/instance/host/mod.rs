@@ -9,6 +9,7 @@
 //! | `faasm_compat` | module `env`, for existing Faasm functions |
 //! | `libraries`, `mappings` | module `faasm`: libraries that a program loads, and memory that it maps |
 //! | `heap`, `guest` | what the others share: room for the host in guest memory, and access to it |
+//! | `register` | the `imports!` macro, with which each file declares its imports |
 //!
 //! An import that can ever wait is async, every other one is sync. No host call holds a guest
 //! worker for more than 100 µs: copies are done piece by piece. An out-of-bounds pointer traps the
@@ -21,6 +22,7 @@ pub mod guest;
 pub mod heap;
 mod libraries;
 pub(in crate::instance) mod mappings;
+mod register;
 mod socket_options;
 mod sockets;
 mod state;
@@ -32,6 +34,7 @@ pub mod wasi;
 use wasmtime::{Engine, Linker};
 
 use crate::instance::{InstanceState, threads};
+pub(crate) use register::imports;
 
 /// The whole interface, for modules of this engine.
 pub fn linker(engine: &Engine) -> wasmtime::Result<Linker<InstanceState>> {

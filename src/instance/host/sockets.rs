@@ -10,7 +10,7 @@ use wasmtime::{Caller, Linker};
 use super::wasi::descriptors::{OpenDescriptor, OpenFile};
 use super::wasi::streams::MAX_BUFFERS;
 use super::wasi::{WasiFailure, WasiResult, answer};
-use super::{guest, socket_options, waits, wasi};
+use super::{guest, imports, socket_options, waits, wasi};
 use crate::instance::network::errors::number;
 use crate::instance::network::guest::{NameLookup, NetworkRefusal};
 use crate::instance::network::resolve;
@@ -18,7 +18,6 @@ use crate::instance::network::rules::{NetworkProtocol, plain_name};
 use crate::instance::network::socket::GuestSocket;
 use crate::instance::{CallResources, InstanceState};
 
-const MODULE: &str = "faasm";
 /// Bytes of an address as guests have it: 16 of the address, 4 of its scope, 2 of the port, the version of IP (4, 6
 /// or 0 for none), and 1 if a datagram was cut.
 const ADDRESS: usize = 24;
@@ -38,133 +37,73 @@ type SocketCode = wasmtime::Result<i32>;
 
 /// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    add_wasi(linker)?;
-    linker.func_wrap(MODULE, "socket", open)?;
-    linker.func_wrap(MODULE, "socket_bind", bind)?;
-    linker.func_wrap(MODULE, "socket_address", address)?;
-    linker.func_wrap(
-        MODULE,
-        "socket_shutdown",
-        |mut caller: SocketCaller<'_>, fd: u32, how: u32| {
-            code(find(&mut caller, fd).and_then(|socket| shutdown(&socket, how)))
-        },
-    )?;
-    linker.func_wrap(
-        MODULE,
-        "socket_get",
-        |mut caller: SocketCaller<'_>, fd: u32, option: u32| {
-            let value =
-                find(&mut caller, fd).and_then(|socket| socket_options::get(&socket, option));
-            value.unwrap_or_else(|error| -i64::from(number(error)))
-        },
-    )?;
-    linker.func_wrap(
-        MODULE,
-        "socket_set",
-        |mut caller: SocketCaller<'_>, fd: u32, option: u32, value: i64| {
-            code(
-                find(&mut caller, fd)
-                    .and_then(|socket| socket_options::set(&socket, option, value)),
-            )
-        },
-    )?;
-    linker.func_wrap_async(MODULE, "socket_connect", |mut caller, (fd, at): (u32, u32)| {
-        Box::new(async move { connect(&mut caller, fd, at).await })
-    })?;
-    linker.func_wrap_async(
-        MODULE,
-        "socket_send",
-        |mut caller, (fd, table, n, flags, to): (u32, u32, u32, u32, u32)| {
-            Box::new(async move {
-                let socket = match find(&mut caller, fd) {
-                    Ok(socket) => socket,
-                    Err(error) => return Ok(-number(error)),
-                };
-                let to = if to == 0 { None } else { read_address(&mut caller, to)? };
-                let sent = send(&mut caller, &socket, (table, n), flags, to).await?;
-                Ok::<_, wasmtime::Error>(count(sent))
-            })
-        },
-    )?;
-    linker.func_wrap_async(
-        MODULE,
-        "socket_receive",
-        |mut caller, (fd, table, n, flags, from): (u32, u32, u32, u32, u32)| {
-            Box::new(async move {
-                let socket = match find(&mut caller, fd) {
-                    Ok(socket) => socket,
-                    Err(error) => return Ok(-number(error)),
-                };
-                let received = receive(&mut caller, &socket, (table, n), flags, from).await?;
-                Ok::<_, wasmtime::Error>(count(received))
-            })
-        },
-    )?;
-    linker
-        .func_wrap_async(
-            MODULE,
-            "socket_resolve",
-            |mut caller, (name, len, into, most): (u32, u32, u32, u32)| {
-                Box::new(async move {
-                    let name = guest::read(&mut caller, name, len.min(MAX_NAME))?;
-                    let name = plain_name(&String::from_utf8_lossy(&name));
-                    let found = match look_up(&mut caller, &name).await {
-                        Ok(found) => found,
-                        Err(error) => return Ok(-number(error)),
-                    };
-                    let found = found.iter().take(most as usize);
-                    let found: Vec<u8> = found
-                        .flat_map(|ip| to_guest(Some(SocketAddr::new(*ip, 0)), false))
-                        .collect();
-                    guest::write(&mut caller, into, &found)?;
-                    Ok::<_, wasmtime::Error>(
-                        i32::try_from(found.len() / ADDRESS).unwrap_or(i32::MAX),
-                    )
-                })
-            },
-        )
-        .map(drop)
-}
-
-/// Those of WASI. The flags of messages are the same there.
-fn add_wasi(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    linker.func_wrap_async(
-        wasi::MODULE,
-        "sock_recv",
-        |mut caller, (fd, table, n, flags, told, about): (u32, u32, u32, u32, u32, u32)| {
-            Box::new(async move {
-                let received = async {
-                    let socket = find(&mut caller, fd).map_err(failed)?;
-                    let received = receive(&mut caller, &socket, (table, n), flags, 0).await?;
-                    guest::write_u32(&mut caller, told, received.map_err(failed)?)?;
-                    Ok(guest::write(&mut caller, about, &[0; 2])?)
-                };
-                answer(received.await)
-            })
-        },
-    )?;
-    linker.func_wrap_async(
-        wasi::MODULE,
-        "sock_send",
-        |mut caller, (fd, table, n, _, told): (u32, u32, u32, u32, u32)| {
-            Box::new(async move {
-                let sent = async {
-                    let socket = find(&mut caller, fd).map_err(failed)?;
-                    write(&mut caller, &socket, (table, n), told).await
-                };
-                answer(sent.await)
-            })
-        },
-    )?;
-    linker
-        .func_wrap(
-            wasi::MODULE,
-            "sock_shutdown",
-            |mut caller: SocketCaller<'_>, fd: u32, how: u32| {
-                -code(find(&mut caller, fd).and_then(|socket| shutdown(&socket, how)))
-            },
-        )
-        .map(drop)
+    imports!(linker, "faasm", |caller| {
+        sync "socket"(version: u32, protocol: u32) -> i32 => Ok(open(caller, version, protocol));
+        sync "socket_bind"(fd: u32, at: u32) -> i32 => bind(caller, fd, at);
+        sync "socket_address"(fd: u32, peer: u32, into: u32) -> i32 =>
+            address(caller, fd, peer, into);
+        sync "socket_shutdown"(fd: u32, how: u32) -> i32 =>
+            Ok(code(find(&mut caller, fd).and_then(|socket| shutdown(&socket, how))));
+        sync "socket_get"(fd: u32, option: u32) -> i64 => {
+            let value = find(&mut caller, fd).and_then(|it| socket_options::get(&it, option));
+            Ok(value.unwrap_or_else(|error| -i64::from(number(error))))
+        };
+        sync "socket_set"(fd: u32, option: u32, value: i64) -> i32 =>
+            Ok(code(find(&mut caller, fd).and_then(|it| socket_options::set(&it, option, value))));
+        async "socket_connect"(fd: u32, at: u32) -> i32 => connect(&mut caller, fd, at).await;
+        async "socket_send"(fd: u32, table: u32, n: u32, flags: u32, to: u32) -> i32 => {
+            let socket = match find(&mut caller, fd) {
+                Ok(socket) => socket,
+                Err(error) => return Ok(-number(error)),
+            };
+            let to = if to == 0 { None } else { read_address(&mut caller, to)? };
+            Ok(count(send(&mut caller, &socket, (table, n), flags, to).await?))
+        };
+        async "socket_receive"(fd: u32, table: u32, n: u32, flags: u32, from: u32) -> i32 => {
+            let socket = match find(&mut caller, fd) {
+                Ok(socket) => socket,
+                Err(error) => return Ok(-number(error)),
+            };
+            Ok(count(receive(&mut caller, &socket, (table, n), flags, from).await?))
+        };
+        async "socket_resolve"(name: u32, len: u32, into: u32, most: u32) -> i32 => {
+            let name = guest::read(&mut caller, name, len.min(MAX_NAME))?;
+            let name = plain_name(&String::from_utf8_lossy(&name));
+            let found = match look_up(&mut caller, &name).await {
+                Ok(found) => found,
+                Err(error) => return Ok(-number(error)),
+            };
+            let found = found.iter().take(most as usize);
+            let found: Vec<u8> =
+                found.flat_map(|ip| to_guest(Some(SocketAddr::new(*ip, 0)), false)).collect();
+            guest::write(&mut caller, into, &found)?;
+            Ok(i32::try_from(found.len() / ADDRESS).unwrap_or(i32::MAX))
+        };
+    });
+    // WASI uses the same message flags.
+    imports!(linker, wasi::MODULE, |caller| {
+        async "sock_recv"(
+            fd: u32, table: u32, n: u32, flags: u32, told: u32, about: u32,
+        ) -> i32 => {
+            let received = async {
+                let socket = find(&mut caller, fd).map_err(failed)?;
+                let received = receive(&mut caller, &socket, (table, n), flags, 0).await?;
+                guest::write_u32(&mut caller, told, received.map_err(failed)?)?;
+                Ok(guest::write(&mut caller, about, &[0; 2])?)
+            };
+            answer(received.await)
+        };
+        async "sock_send"(fd: u32, table: u32, n: u32, _flags: u32, told: u32) -> i32 => {
+            let sent = async {
+                let socket = find(&mut caller, fd).map_err(failed)?;
+                write(&mut caller, &socket, (table, n), told).await
+            };
+            answer(sent.await)
+        };
+        sync "sock_shutdown"(fd: u32, how: u32) -> i32 =>
+            Ok(-code(find(&mut caller, fd).and_then(|socket| shutdown(&socket, how))));
+    });
+    Ok(())
 }
 
 /// What `fd_read` does with a socket.

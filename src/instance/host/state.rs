@@ -9,7 +9,7 @@ use wasmtime::{Caller, Linker};
 use super::state_key::GuestKey;
 use super::state_windows::{get, get_all, release};
 use super::waits::AwayGuard;
-use super::{calls, guest};
+use super::{calls, guest, imports};
 use crate::coop::yield_now;
 use crate::errno::Errno;
 use crate::instance::InstanceState;
@@ -36,243 +36,112 @@ pub type ImportOutcome<T> = wasmtime::Result<Result<T, Errno>>;
 
 /// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    let module = "faasm";
-    linker.func_wrap_async(
-        module,
-        "state_get",
-        |mut caller, (key, len, size, flags): (u32, u32, u32, u32)| {
-            Box::new(async move {
-                let Some(key) = GuestKey::read(&mut caller, key, len)? else { return Ok(INVALID) };
-                Ok(long(get_all(&mut caller, key.as_str(), size, flags).await?))
-            })
-        },
-    )?;
-    linker.func_wrap_async(
-        module,
-        "state_get_offset",
-        |mut caller, (key, key_len, off, len, flags): (u32, u32, u64, u32, u32)| {
-            Box::new(async move {
-                let Some(key) = GuestKey::read(&mut caller, key, key_len)? else {
-                    return Ok(INVALID);
-                };
-                let part = ValuePart { off, len: u64::from(len) };
-                if flags & !PULL != 0 {
-                    return Ok(INVALID);
-                }
-                let got =
-                    get(&mut caller, key.as_str(), Some(part), MissingValue::Fail, flags).await?;
-                Ok(long(got.map(|(pointer, _)| pointer)))
-            })
-        },
-    )?;
-    linker.func_wrap(
-        module,
-        "state_release",
-        |mut caller: Caller<'_, InstanceState>, pointer: u32| release(&mut caller, pointer),
-    )?;
-    add_writes(linker, module)?;
-    add_transfers(linker, module)?;
-    add_values(linker, module)?;
-    add_locks(linker, module)
-}
-
-fn add_writes(linker: &mut Linker<InstanceState>, module: &str) -> wasmtime::Result<()> {
-    linker.func_wrap_async(
-        module,
-        "state_set",
-        |mut caller, (key, key_len, at, len): (u32, u32, u32, u32)| {
-            Box::new(async move {
-                let Some(key) = GuestKey::read(&mut caller, key, key_len)? else {
-                    return Ok(EINVAL);
-                };
-                let what = UpcomingWrite::All(u64::from(len));
-                code(set(&mut caller, key.as_str(), what, 0, at, len).await?)
-            })
-        },
-    )?;
-    linker.func_wrap_async(
-        module,
-        "state_set_offset",
-        |mut caller, (key, key_len, at, len, off): (u32, u32, u32, u32, u64)| {
-            Box::new(async move {
-                let Some(key) = GuestKey::read(&mut caller, key, key_len)? else {
-                    return Ok(EINVAL);
-                };
-                let part = ValuePart { off, len: u64::from(len) };
-                let what = UpcomingWrite::Part(part, MissingValue::Fail);
-                code(set(&mut caller, key.as_str(), what, off, at, len).await?)
-            })
-        },
-    )?;
-    linker.func_wrap_async(
-        module,
-        "state_append",
-        |mut caller, (key, key_len, at, len): (u32, u32, u32, u32)| {
-            Box::new(async move {
-                let Some(key) = GuestKey::read(&mut caller, key, key_len)? else {
-                    return Ok(EINVAL);
-                };
-                code(append(&mut caller, key.as_str(), at, len).await?)
-            })
-        },
-    )?;
-    linker
-        .func_wrap_async(
-            module,
-            "state_flag",
-            |mut caller, (key, key_len, off, len): (u32, u32, u64, u64)| {
-                Box::new(async move {
-                    let Some(key) = GuestKey::read(&mut caller, key, key_len)? else {
-                        return Ok(EINVAL);
-                    };
-                    let part = ValuePart { off, len };
-                    code(host(&mut caller).and_then(|host| host.flag(key.as_str(), Some(part))))
-                })
-            },
-        )
-        .map(drop)
-}
-
-fn add_transfers(linker: &mut Linker<InstanceState>, module: &str) -> wasmtime::Result<()> {
-    linker.func_wrap_async(module, "state_push", |mut caller, (key, len): (u32, u32)| {
-        Box::new(async move {
-            let Some(key) = GuestKey::read(&mut caller, key, len)? else { return Ok(EINVAL) };
-            code(push(&mut caller, key.as_str(), PushContent::Chunks).await)
-        })
-    })?;
-    linker.func_wrap_async(
-        module,
-        "state_push_offset",
-        |mut caller, (key, key_len, off, len): (u32, u32, u64, u64)| {
-            Box::new(async move {
-                let Some(key) = GuestKey::read(&mut caller, key, key_len)? else {
-                    return Ok(EINVAL);
-                };
-                code(
-                    push(&mut caller, key.as_str(), PushContent::Part(ValuePart { off, len }))
-                        .await,
-                )
-            })
-        },
-    )?;
-    linker.func_wrap_async(
-        module,
-        "state_push_flagged",
-        |mut caller, (key, len): (u32, u32)| {
-            Box::new(async move {
-                let Some(key) = GuestKey::read(&mut caller, key, len)? else { return Ok(EINVAL) };
-                code(push(&mut caller, key.as_str(), PushContent::Flagged).await)
-            })
-        },
-    )?;
-    linker.func_wrap_async(module, "state_pull", |mut caller, (key, len): (u32, u32)| {
-        Box::new(async move {
-            let Some(key) = GuestKey::read(&mut caller, key, len)? else { return Ok(EINVAL) };
-            code(pull(&mut caller, key.as_str(), FetchRequest::All).await)
-        })
-    })?;
-    linker.func_wrap_async(
-        module,
-        "state_pull_unflagged",
-        |mut caller, (key, len): (u32, u32)| {
-            Box::new(async move {
-                let Some(key) = GuestKey::read(&mut caller, key, len)? else { return Ok(EINVAL) };
-                code(pull(&mut caller, key.as_str(), FetchRequest::Unflagged).await)
-            })
-        },
-    )?;
-    linker
-        .func_wrap_async(
-            module,
-            "state_pull_offset",
-            |mut caller, (key, key_len, off, len): (u32, u32, u64, u64)| {
-                Box::new(async move {
-                    let Some(key) = GuestKey::read(&mut caller, key, key_len)? else {
-                        return Ok(EINVAL);
-                    };
-                    let part = FetchRequest::Part(ValuePart { off, len });
-                    code(pull(&mut caller, key.as_str(), part).await)
-                })
-            },
-        )
-        .map(drop)
-}
-
-fn add_values(linker: &mut Linker<InstanceState>, module: &str) -> wasmtime::Result<()> {
-    linker.func_wrap_async(
-        module,
-        "state_create",
-        |mut caller, (key, len, size): (u32, u32, u64)| {
-            Box::new(async move {
-                let Some(key) = GuestKey::read(&mut caller, key, len)? else { return Ok(EINVAL) };
-                let Some(host) = known(host(&mut caller)) else { return Ok(ENOSYS) };
-                code(resting(&mut caller, host.create(key.as_str(), size)).await)
-            })
-        },
-    )?;
-    linker.func_wrap_async(module, "state_size", |mut caller, (key, len): (u32, u32)| {
-        Box::new(async move {
-            let Some(key) = GuestKey::read(&mut caller, key, len)? else { return Ok(INVALID) };
+    add_transfers(linker)?;
+    imports!(linker, "faasm", |caller| {
+        async "state_get"(key: u32, key_len: u32, size: u32, flags: u32) -> i64 => {
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(INVALID) };
+            Ok(long(get_all(&mut caller, key.as_str(), size, flags).await?))
+        };
+        async "state_get_offset"(key: u32, key_len: u32, off: u64, len: u32, flags: u32) -> i64 => {
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(INVALID) };
+            let part = ValuePart { off, len: u64::from(len) };
+            if flags & !PULL != 0 {
+                return Ok(INVALID);
+            }
+            let got = get(&mut caller, key.as_str(), Some(part), MissingValue::Fail, flags).await?;
+            Ok(long(got.map(|(pointer, _)| pointer)))
+        };
+        sync "state_release"(pointer: u32) -> i32 => Ok(release(&mut caller, pointer));
+        async "state_set"(key: u32, key_len: u32, at: u32, len: u32) -> i32 => {
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
+            let what = UpcomingWrite::All(u64::from(len));
+            code(set(&mut caller, key.as_str(), what, 0, at, len).await?)
+        };
+        async "state_set_offset"(key: u32, key_len: u32, at: u32, len: u32, off: u64) -> i32 => {
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
+            let part = ValuePart { off, len: u64::from(len) };
+            let what = UpcomingWrite::Part(part, MissingValue::Fail);
+            code(set(&mut caller, key.as_str(), what, off, at, len).await?)
+        };
+        async "state_create"(key: u32, key_len: u32, size: u64) -> i32 => {
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
+            let Ok(host) = host(&mut caller) else { return Ok(ENOSYS) };
+            code(resting(&mut caller, host.create(key.as_str(), size)).await)
+        };
+        async "state_size"(key: u32, key_len: u32) -> i64 => {
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(INVALID) };
             Ok(match size(&mut caller, key.as_str()).await {
                 Ok(size) => i64::try_from(size).unwrap_or(i64::MAX),
                 Err(error) => i64::from(error.code()),
             })
-        })
-    })?;
-    linker.func_wrap_async(module, "state_delete", |mut caller, (key, len): (u32, u32)| {
-        Box::new(async move {
-            let Some(key) = GuestKey::read(&mut caller, key, len)? else { return Ok(EINVAL) };
-            let Some(host) = known(host(&mut caller)) else { return Ok(ENOSYS) };
+        };
+        async "state_delete"(key: u32, key_len: u32) -> i32 => {
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
+            let Ok(host) = host(&mut caller) else { return Ok(ENOSYS) };
             code(resting(&mut caller, host.delete(key.as_str())).await)
-        })
-    })?;
-    linker.func_wrap_async(
-        module,
-        "state_read_appended",
-        |mut caller, (key, key_len, elements, at, len): (u32, u32, u64, u32, u32)| {
-            Box::new(async move {
-                let Some(key) = GuestKey::read(&mut caller, key, key_len)? else {
-                    return Ok(INVALID);
-                };
-                let read = read_appended(&mut caller, key.as_str(), elements, at, len).await?;
-                Ok(long(read))
-            })
-        },
-    )?;
-    linker.func_wrap_async(
-        module,
-        "state_clear_appended",
-        |mut caller, (key, len): (u32, u32)| {
-            Box::new(async move {
-                let Some(key) = GuestKey::read(&mut caller, key, len)? else { return Ok(EINVAL) };
-                code(clear_appended(&mut caller, key.as_str()).await)
-            })
-        },
-    )?;
+        };
+        async "state_append"(key: u32, key_len: u32, at: u32, len: u32) -> i32 => {
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
+            code(append(&mut caller, key.as_str(), at, len).await?)
+        };
+        async "state_read_appended"(
+            key: u32, key_len: u32, elements: u64, at: u32, len: u32,
+        ) -> i64 => {
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(INVALID) };
+            Ok(long(read_appended(&mut caller, key.as_str(), elements, at, len).await?))
+        };
+        async "state_clear_appended"(key: u32, key_len: u32) -> i32 => {
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
+            code(clear_appended(&mut caller, key.as_str()).await)
+        };
+        async "state_lock"(key: u32, key_len: u32, what: u32, ms: i64) -> i32 => {
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
+            let Some((reach, mode)) = lock_of(what) else { return Ok(EINVAL) };
+            let limit = u64::try_from(ms).ok().map(Duration::from_millis);
+            code(lock(&mut caller, key.as_str(), reach, mode, limit).await)
+        };
+        async "state_unlock"(key: u32, key_len: u32, what: u32) -> i32 => {
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
+            let Some((reach, mode)) = lock_of(what) else { return Ok(EINVAL) };
+            code(unlock(&mut caller, key.as_str(), reach, mode).await)
+        };
+    });
     Ok(())
 }
 
-fn add_locks(linker: &mut Linker<InstanceState>, module: &str) -> wasmtime::Result<()> {
-    linker.func_wrap_async(
-        module,
-        "state_lock",
-        |mut caller, (key, len, what, ms): (u32, u32, u32, i64)| {
-            Box::new(async move {
-                let Some(key) = GuestKey::read(&mut caller, key, len)? else { return Ok(EINVAL) };
-                let Some((reach, mode)) = lock_of(what) else { return Ok(EINVAL) };
-                let limit = u64::try_from(ms).ok().map(Duration::from_millis);
-                code(lock(&mut caller, key.as_str(), reach, mode, limit).await)
-            })
-        },
-    )?;
-    linker.func_wrap_async(module, "state_unlock", |mut caller, params: (u32, u32, u32)| {
-        Box::new(async move {
-            let (key, len, what) = params;
-            let Some(key) = GuestKey::read(&mut caller, key, len)? else { return Ok(EINVAL) };
-            let Some((reach, mode)) = lock_of(what) else { return Ok(EINVAL) };
-            code(unlock(&mut caller, key.as_str(), reach, mode).await)
-        })
-    })?;
+/// Registers the imports that synchronise a cached value with its primary.
+fn add_transfers(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
+    imports!(linker, "faasm", |caller| {
+        async "state_flag"(key: u32, key_len: u32, off: u64, len: u64) -> i32 => {
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
+            let part = ValuePart { off, len };
+            code(host(&mut caller).and_then(|host| host.flag(key.as_str(), Some(part))))
+        };
+        async "state_push"(key: u32, key_len: u32) -> i32 => {
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
+            code(push(&mut caller, key.as_str(), PushContent::Chunks).await)
+        };
+        async "state_push_offset"(key: u32, key_len: u32, off: u64, len: u64) -> i32 => {
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
+            code(push(&mut caller, key.as_str(), PushContent::Part(ValuePart { off, len })).await)
+        };
+        async "state_push_flagged"(key: u32, key_len: u32) -> i32 => {
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
+            code(push(&mut caller, key.as_str(), PushContent::Flagged).await)
+        };
+        async "state_pull"(key: u32, key_len: u32) -> i32 => {
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
+            code(pull(&mut caller, key.as_str(), FetchRequest::All).await)
+        };
+        async "state_pull_unflagged"(key: u32, key_len: u32) -> i32 => {
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
+            code(pull(&mut caller, key.as_str(), FetchRequest::Unflagged).await)
+        };
+        async "state_pull_offset"(key: u32, key_len: u32, off: u64, len: u64) -> i32 => {
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
+            code(pull(&mut caller, key.as_str(), FetchRequest::Part(ValuePart { off, len })).await)
+        };
+    });
     Ok(())
 }
 
@@ -283,10 +152,6 @@ const ENOSYS: i32 = -(Errno::NoSys as i32);
 /// The call's view of the state.
 pub fn host(caller: &mut Caller<'_, InstanceState>) -> Result<Arc<dyn StateHost>, Errno> {
     caller.data_mut().views.host().cloned()
-}
-
-fn known(host: Result<Arc<dyn StateHost>, Errno>) -> Option<Arc<dyn StateHost>> {
-    host.ok()
 }
 
 /// Polls a wait; when it does wait, the call gives its slot and its turn to others meanwhile.

@@ -9,6 +9,7 @@ use super::futex::FutexValue;
 use super::group::ThreadGroup;
 use super::rewrite::HOOK_MODULE;
 use crate::instance::ending::ThreadExit;
+use crate::instance::host::imports;
 use crate::instance::host::wasi::errno;
 use crate::instance::{GuestStop, InstanceState};
 use crate::memfd::PAGE;
@@ -17,47 +18,53 @@ type Guest<'a> = Caller<'a, InstanceState>;
 
 /// Adds those that any module may import. One without a shared memory has one thread.
 pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
-    linker.func_wrap("wasi", "thread-spawn", |caller: Guest<'_>, argument: i32| {
-        let state = caller.data();
-        let id = state.thread.as_ref().and_then(|thread| thread.group.spawn(state, argument));
-        id.map_or(-errno::AGAIN, u32::cast_signed)
-    })?;
-    linker.func_wrap("faasm", "thread_count", |caller: Guest<'_>| {
-        caller.data().thread.as_ref().map_or(1, |thread| thread.group.count)
-    })?;
-    linker.func_wrap("faasm", "thread_exit", |caller: Guest<'_>| -> Result<()> {
-        Err(match caller.data().thread {
+    imports!(linker, "wasi", |caller| {
+        sync "thread-spawn"(argument: i32) -> i32 => {
+            let state = caller.data();
+            let id = state.thread.as_ref().and_then(|thread| thread.group.spawn(state, argument));
+            Ok(id.map_or(-errno::AGAIN, u32::cast_signed))
+        };
+    });
+    imports!(linker, "faasm", |caller| {
+        sync "thread_count"() -> u32 =>
+            Ok(caller.data().thread.as_ref().map_or(1, |thread| thread.group.count));
+        sync "thread_exit"() -> () => Err(match caller.data().thread {
             Some(_) => wasmtime::Error::new(ThreadExit),
             None => wasmtime::Error::new(GuestStop::Exit(0)),
-        })
-    })?;
+        });
+    });
     Ok(())
 }
 
 /// Adds the hooks, for modules that were rewritten.
 pub fn add_hooks(linker: &mut Linker<InstanceState>) -> Result<()> {
-    linker.func_wrap_async(HOOK_MODULE, "enter", |mut caller, ()| {
-        Box::new(async move { caller.data_mut().hold().await })
-    })?;
-    linker.func_wrap(HOOK_MODULE, "leave", |mut caller: Guest<'_>| caller.data_mut().release())?;
+    imports!(linker, HOOK_MODULE, |caller| {
+        async "enter"() -> () => {
+            caller.data_mut().hold().await;
+            Ok(())
+        };
+        sync "leave"() -> () => {
+            caller.data_mut().release();
+            Ok(())
+        };
+        sync "notify"(at: u32, most: u32, offset: u32) -> u32 => {
+            let group = group(caller.data())?;
+            Ok(group.futexes.notify(&group.memory, address(at, offset), most)?)
+        };
+        async "grow"(pages: u32) -> i32 => {
+            let state = caller.data_mut();
+            state.hold().await;
+            let before = grow(state, pages.into());
+            state.release();
+            Ok(before.and_then(|pages| i32::try_from(pages).ok()).unwrap_or(-1))
+        };
+    });
+    // These two box the future of `wait` directly; `imports!` would wrap it in a second one.
     linker.func_wrap_async(HOOK_MODULE, "wait32", |caller, (at, value, ns, offset)| {
         Box::new(wait(caller, (address(at, offset), FutexValue::Narrow(value)), ns))
     })?;
     linker.func_wrap_async(HOOK_MODULE, "wait64", |caller, (at, value, ns, offset)| {
         Box::new(wait(caller, (address(at, offset), FutexValue::Wide(value)), ns))
-    })?;
-    linker.func_wrap(HOOK_MODULE, "notify", |caller: Guest<'_>, at, most, offset| {
-        let group = group(caller.data())?;
-        Ok::<u32, _>(group.futexes.notify(&group.memory, address(at, offset), most)?)
-    })?;
-    linker.func_wrap_async(HOOK_MODULE, "grow", |mut caller, (pages,): (u32,)| {
-        Box::new(async move {
-            let state = caller.data_mut();
-            state.hold().await;
-            let before = grow(state, pages.into());
-            state.release();
-            before.and_then(|pages| i32::try_from(pages).ok()).unwrap_or(-1)
-        })
     })?;
     Ok(())
 }

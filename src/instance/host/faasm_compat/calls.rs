@@ -5,93 +5,53 @@
 use wasmtime::{Caller, Linker, WasmBacktrace};
 
 use crate::errno::{CallError, Errno};
-use crate::instance::host::{calls, guest, heap};
+use crate::instance::host::{calls, guest, heap, imports};
 use crate::instance::{ChainTarget, InstanceState};
 
 /// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    let module = "env";
-    linker.func_wrap_async(module, "__faasm_read_input", |mut caller, (at, len): (u32, i32)| {
-        Box::new(async move {
-            match u32::try_from(len) {
-                Ok(len) if len > 0 => calls::input_read(&mut caller, at, len).await,
-                _ => Ok(i32::try_from(caller.data().call.input.len()).unwrap_or(i32::MAX)),
-            }
-        })
-    })?;
-    linker.func_wrap_async(
-        module,
-        "__faasm_write_output",
-        |mut caller, (at, len): (u32, u32)| {
-            Box::new(async move {
-                must("write_output", calls::output_write(&mut caller, at, len).await?).map(drop)
-            })
-        },
-    )?;
-    linker.func_wrap_async(
-        module,
-        "__faasm_chain_name",
-        |mut caller, (name, input, len): (u32, u32, u32)| {
-            Box::new(async move {
-                let Some(name) = guest::read_string(&mut caller, name)? else {
-                    return must("chain_name", Err(Errno::Inval));
-                };
-                let chained = calls::chain_name(&mut caller, &name, input, len).await?;
-                let what = |_| format!("chain_name of {}", String::from_utf8_lossy(&name));
-                must(&chained.err().map_or_else(String::new, what), chained)
-            })
-        },
-    )?;
-    linker.func_wrap_async(
-        module,
-        "__faasm_chain_ptr",
-        |mut caller, (index, input, len): (u32, u32, u32)| {
-            Box::new(async move {
-                let chained =
-                    calls::chain(&mut caller, ChainTarget::Table(index), input, len).await?;
-                must("chain_ptr", chained)
-            })
-        },
-    )?;
-    linker.func_wrap_async(module, "__faasm_await_call", |mut caller, (call,): (u32,)| {
-        Box::new(async move { Ok::<_, wasmtime::Error>(calls::wait(&mut caller, call, -1).await) })
-    })?;
-    linker.func_wrap_async(
-        module,
-        "__faasm_await_call_output",
-        |mut caller, (call, output, len): (u32, u32, u32)| {
-            Box::new(async move { await_output(&mut caller, call, output, len).await })
-        },
-    )?;
-    add_small(linker, module)
+    imports!(linker, "env", |caller| {
+        async "__faasm_read_input"(at: u32, len: i32) -> i32 => match u32::try_from(len) {
+            Ok(len) if len > 0 => calls::input_read(&mut caller, at, len).await,
+            _ => Ok(i32::try_from(caller.data().call.input.len()).unwrap_or(i32::MAX)),
+        };
+        async "__faasm_write_output"(at: u32, len: u32) -> () =>
+            must("write_output", calls::output_write(&mut caller, at, len).await?).map(drop);
+        async "__faasm_chain_name"(name: u32, input: u32, len: u32) -> i32 => {
+            let Some(name) = guest::read_string(&mut caller, name)? else {
+                return must("chain_name", Err(Errno::Inval));
+            };
+            let chained = calls::chain_name(&mut caller, &name, input, len).await?;
+            let what = |_| format!("chain_name of {}", String::from_utf8_lossy(&name));
+            must(&chained.err().map_or_else(String::new, what), chained)
+        };
+        async "__faasm_chain_ptr"(index: u32, input: u32, len: u32) -> i32 => {
+            let chained = calls::chain(&mut caller, ChainTarget::Table(index), input, len).await?;
+            must("chain_ptr", chained)
+        };
+        async "__faasm_await_call"(call: u32) -> i32 =>
+            Ok(calls::wait(&mut caller, call, -1).await);
+        async "__faasm_await_call_output"(call: u32, output: u32, len: u32) -> i32 =>
+            await_output(&mut caller, call, output, len).await;
+        sync "__faasm_conf_flag"(key: u32) -> u32 => conf_flag(caller, key);
+        sync "__faasm_backtrace"(depth: i32) -> () => backtrace(caller, depth);
+        sync "__faasm_get_py_user"(at: u32, len: u32) -> () => empty_string(caller, at, len);
+        sync "__faasm_get_py_func"(at: u32, len: u32) -> () => empty_string(caller, at, len);
+        sync "__faasm_get_py_entry"(at: u32, len: u32) -> () => empty_string(caller, at, len);
+        // An instance stays where it is: nothing is merged or moved. With threads the SDK has the critical section.
+        sync "__faasm_sm_critical_local"() -> () => Ok(());
+        sync "__faasm_sm_critical_local_end"() -> () => Ok(());
+        sync "__faasm_sm_reduce"(_var: u32, _kind: u32, _op: u32, _now: u32) -> () => Ok(());
+        sync "__faasm_sm_array"(_var: u32, _kind: u32, _len: u32) -> () => Ok(());
+        sync "__faasm_sm_raw"(_var: u32, _len: u32) -> () => Ok(());
+        sync "__faasm_sm_var"(_var: u32, _kind: u32) -> () => Ok(());
+        sync "__faasm_migrate_point"(_entry: u32, _arg: u32) -> () => Ok(());
+    });
+    Ok(())
 }
 
-fn add_small(linker: &mut Linker<InstanceState>, module: &str) -> wasmtime::Result<()> {
-    linker.func_wrap(module, "__faasm_conf_flag", conf_flag)?;
-    linker.func_wrap(module, "__faasm_backtrace", backtrace)?;
-    for name in ["__faasm_get_py_user", "__faasm_get_py_func", "__faasm_get_py_entry"] {
-        linker.func_wrap(
-            module,
-            name,
-            |mut caller: Caller<'_, InstanceState>, at: u32, len: u32| {
-                // An empty string.
-                if len > 0 { guest::write(&mut caller, at, &[0]) } else { Ok(()) }
-            },
-        )?;
-    }
-    // An instance stays where it is: nothing is merged or moved. With threads the SDK has the critical section.
-    linker.func_wrap(module, "__faasm_sm_critical_local", || {})?;
-    linker.func_wrap(module, "__faasm_sm_critical_local_end", || {})?;
-    linker.func_wrap(
-        module,
-        "__faasm_sm_reduce",
-        |_var: u32, _kind: u32, _op: u32, _now: u32| {},
-    )?;
-    linker.func_wrap(module, "__faasm_sm_array", |_var: u32, _kind: u32, _len: u32| {})?;
-    linker.func_wrap(module, "__faasm_sm_raw", |_var: u32, _len: u32| {})?;
-    linker.func_wrap(module, "__faasm_sm_var", |_var: u32, _kind: u32| {})?;
-    linker.func_wrap(module, "__faasm_migrate_point", |_entry: u32, _arg: u32| {})?;
-    Ok(())
+fn empty_string(mut caller: Caller<'_, InstanceState>, at: u32, len: u32) -> wasmtime::Result<()> {
+    if len > 0 { guest::write(&mut caller, at, &[0]) } else { Ok(()) }
 }
 
 /// Whether a flag of Faasm's configuration is on. Nodes have none; functions ask for this one to see that they

@@ -11,7 +11,7 @@ use crate::instance::host::state;
 use crate::instance::host::state::ImportOutcome;
 use crate::instance::host::state_key::GuestKey;
 use crate::instance::host::state_windows;
-use crate::instance::host::{calls, guest};
+use crate::instance::host::{calls, guest, imports};
 use crate::state::access::{
     FetchRequest, LockMode, LockReach, MissingValue, PushContent, UpcomingWrite, ValueCopy,
     ValuePart,
@@ -22,213 +22,148 @@ const MODULE: &str = "env";
 /// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     add_reads(linker)?;
-    add_pointers(linker)?;
     add_writes(linker)?;
-    add_appends(linker)?;
-    add_flags(linker)?;
     add_transfers(linker)?;
     add_locks(linker)
 }
 
 fn add_reads(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    linker.func_wrap_async(
-        MODULE,
-        "__faasm_read_state",
-        |mut caller, (key, into, len): (u32, u32, i32)| {
-            Box::new(async move {
-                let key = GuestKey::read_c(&mut caller, key)?;
-                let read = read_state(&mut caller, key.as_ref(), into, len).await?;
-                told("read_state", key.as_ref(), read)
-            })
-        },
-    )?;
-    linker
-        .func_wrap_async(
-            MODULE,
-            "__faasm_read_state_offset",
-            |mut caller, (key, total, off, into, len): (u32, i32, i32, u32, i32)| {
-                Box::new(async move {
-                    let key = GuestKey::read_c(&mut caller, key)?;
-                    let read = match (part(off, len), length(total)) {
-                        (Ok(part), Ok(total)) => {
-                            read_part(&mut caller, key.as_ref(), part, total, into).await?
-                        }
-                        (Err(error), _) | (_, Err(error)) => Err(error),
-                    };
-                    told("read_state_offset", key.as_ref(), read.map(|()| 0)).map(drop)
-                })
-            },
-        )
-        .map(drop)
-}
-
-fn add_pointers(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    linker.func_wrap_async(
-        MODULE,
-        "__faasm_read_state_ptr",
-        |mut caller, (key, total): (u32, i32)| {
-            Box::new(async move {
-                let key = GuestKey::read_c(&mut caller, key)?;
-                let got = pointer(&mut caller, key.as_ref(), total, None).await?;
-                told("read_state_ptr", key.as_ref(), got.map(u32::cast_signed))
-            })
-        },
-    )?;
-    linker
-        .func_wrap_async(
-            MODULE,
-            "__faasm_read_state_offset_ptr",
-            |mut caller, (key, total, off, len): (u32, i32, i32, i32)| {
-                Box::new(async move {
-                    let key = GuestKey::read_c(&mut caller, key)?;
-                    let got = match part(off, len) {
-                        Ok(part) => pointer(&mut caller, key.as_ref(), total, Some(part)).await?,
-                        Err(error) => Err(error),
-                    };
-                    told("read_state_offset_ptr", key.as_ref(), got.map(u32::cast_signed))
-                })
-            },
-        )
-        .map(drop)
-}
-
-fn add_writes(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    linker.func_wrap_async(
-        MODULE,
-        "__faasm_write_state",
-        |mut caller, (key, at, len): (u32, u32, u32)| {
-            Box::new(async move {
-                let key = GuestKey::read_c(&mut caller, key)?;
-                let set = match &key {
-                    Some(key) => {
-                        let what = UpcomingWrite::All(u64::from(len));
-                        state::set(&mut caller, key.as_str(), what, 0, at, len).await?
-                    }
-                    None => Err(Errno::Inval),
-                };
-                told("write_state", key.as_ref(), set.map(|()| 0)).map(drop)
-            })
-        },
-    )?;
-    linker.func_wrap_async(
-        MODULE,
-        "__faasm_write_state_offset",
-        |mut caller, (key, total, off, at, len): (u32, i32, i32, u32, i32)| {
-            Box::new(async move {
-                let key = GuestKey::read_c(&mut caller, key)?;
-                let set = match (&key, part(off, len), missing(total)) {
-                    (Some(key), Ok(part), Ok(missing)) => {
-                        let what = UpcomingWrite::Part(part, missing);
-                        let len = len.cast_unsigned();
-                        state::set(&mut caller, key.as_str(), what, part.off, at, len).await?
-                    }
-                    _ => Err(Errno::Inval),
-                };
-                told("write_state_offset", key.as_ref(), set.map(|()| 0)).map(drop)
-            })
-        },
-    )?;
-    linker
-        .func_wrap_async(
-            MODULE,
-            "__faasm_write_state_from_file",
-            |mut caller, (key, path): (u32, u32)| {
-                Box::new(async move {
-                    // Both are read as they would be; there are no files.
-                    let key = GuestKey::read_c(&mut caller, key)?;
-                    guest::read_string(&mut caller, path)?;
-                    told("write_state_from_file", key.as_ref(), Err(Errno::NoEnt))
-                })
-            },
-        )
-        .map(drop)
-}
-
-fn add_appends(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    linker.func_wrap_async(
-        MODULE,
-        "__faasm_append_state",
-        |mut caller, (key, at, len): (u32, u32, u32)| {
-            Box::new(async move {
-                let key = GuestKey::read_c(&mut caller, key)?;
-                let appended = match &key {
-                    Some(key) => state::append(&mut caller, key.as_str(), at, len).await?,
-                    None => Err(Errno::Inval),
-                };
-                told("append_state", key.as_ref(), appended.map(|()| 0)).map(drop)
-            })
-        },
-    )?;
-    linker.func_wrap_async(
-        MODULE,
-        "__faasm_read_appended_state",
-        |mut caller, (key, at, len, elements): (u32, u32, u32, i32)| {
-            Box::new(async move {
-                let key = GuestKey::read_c(&mut caller, key)?;
-                let read = match (&key, u64::try_from(elements)) {
-                    (Some(key), Ok(elements)) => {
-                        let key = key.as_str();
-                        state::read_appended(&mut caller, key, elements, at, len).await?
-                    }
-                    _ => Err(Errno::Inval),
-                };
-                told("read_appended_state", key.as_ref(), read.map(|_| 0)).map(drop)
-            })
-        },
-    )?;
-    linker.func_wrap_async(
-        MODULE,
-        "__faasm_clear_appended_state",
-        |mut caller, (key,): (u32,)| {
-            Box::new(async move {
-                let key = GuestKey::read_c(&mut caller, key)?;
-                let cleared = match &key {
-                    Some(key) => match state::clear_appended(&mut caller, key.as_str()).await {
-                        // Programs clear what others may have left.
-                        Err(Errno::NoEnt) => Ok(()),
-                        cleared => cleared,
-                    },
-                    None => Err(Errno::Inval),
-                };
-                told("clear_appended_state", key.as_ref(), cleared.map(|()| 0)).map(drop)
-            })
-        },
-    )?;
+    imports!(linker, MODULE, |caller| {
+        async "__faasm_read_state"(key: u32, into: u32, len: i32) -> i32 => {
+            let key = GuestKey::read_c(&mut caller, key)?;
+            let read = read_state(&mut caller, key.as_ref(), into, len).await?;
+            told("read_state", key.as_ref(), read)
+        };
+        async "__faasm_read_state_offset"(
+            key: u32, total: i32, off: i32, into: u32, len: i32,
+        ) -> () => {
+            let key = GuestKey::read_c(&mut caller, key)?;
+            let read = match (part(off, len), length(total)) {
+                (Ok(part), Ok(total)) => {
+                    read_part(&mut caller, key.as_ref(), part, total, into).await?
+                }
+                (Err(error), _) | (_, Err(error)) => Err(error),
+            };
+            told("read_state_offset", key.as_ref(), read)
+        };
+        async "__faasm_read_state_ptr"(key: u32, total: i32) -> u32 => {
+            let key = GuestKey::read_c(&mut caller, key)?;
+            let got = pointer(&mut caller, key.as_ref(), total, None).await?;
+            told("read_state_ptr", key.as_ref(), got)
+        };
+        async "__faasm_read_state_offset_ptr"(key: u32, total: i32, off: i32, len: i32) -> u32 => {
+            let key = GuestKey::read_c(&mut caller, key)?;
+            let got = match part(off, len) {
+                Ok(part) => pointer(&mut caller, key.as_ref(), total, Some(part)).await?,
+                Err(error) => Err(error),
+            };
+            told("read_state_offset_ptr", key.as_ref(), got)
+        };
+        async "__faasm_read_appended_state"(key: u32, at: u32, len: u32, elements: i32) -> () => {
+            let key = GuestKey::read_c(&mut caller, key)?;
+            let read = match (&key, u64::try_from(elements)) {
+                (Some(key), Ok(elements)) => {
+                    state::read_appended(&mut caller, key.as_str(), elements, at, len).await?
+                }
+                _ => Err(Errno::Inval),
+            };
+            told("read_appended_state", key.as_ref(), read).map(drop)
+        };
+    });
     Ok(())
 }
 
-fn add_flags(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    linker.func_wrap_async(
-        MODULE,
-        "__faasm_flag_state_dirty",
-        |mut caller, (key, total): (u32, i32)| {
-            Box::new(async move {
-                let key = GuestKey::read_c(&mut caller, key)?;
-                let flagged = flag(&mut caller, key.as_ref(), total, part(0, total)).await;
-                told("flag_state_dirty", key.as_ref(), flagged.map(|()| 0)).map(drop)
-            })
-        },
-    )?;
-    linker
-        .func_wrap_async(
-            MODULE,
-            "__faasm_flag_state_offset_dirty",
-            |mut caller, (key, total, off, len): (u32, i32, i32, i32)| {
-                Box::new(async move {
-                    let key = GuestKey::read_c(&mut caller, key)?;
-                    let flagged = flag(&mut caller, key.as_ref(), total, part(off, len)).await;
-                    told("flag_state_offset_dirty", key.as_ref(), flagged.map(|()| 0)).map(drop)
-                })
-            },
-        )
-        .map(drop)
+fn add_writes(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
+    imports!(linker, MODULE, |caller| {
+        async "__faasm_write_state"(key: u32, at: u32, len: u32) -> () => {
+            let key = GuestKey::read_c(&mut caller, key)?;
+            let set = match &key {
+                Some(key) => {
+                    let what = UpcomingWrite::All(u64::from(len));
+                    state::set(&mut caller, key.as_str(), what, 0, at, len).await?
+                }
+                None => Err(Errno::Inval),
+            };
+            told("write_state", key.as_ref(), set)
+        };
+        async "__faasm_write_state_offset"(
+            key: u32, total: i32, off: i32, at: u32, len: i32,
+        ) -> () => {
+            let key = GuestKey::read_c(&mut caller, key)?;
+            let set = match (&key, part(off, len), missing(total)) {
+                (Some(key), Ok(part), Ok(missing)) => {
+                    let what = UpcomingWrite::Part(part, missing);
+                    let len = len.cast_unsigned();
+                    state::set(&mut caller, key.as_str(), what, part.off, at, len).await?
+                }
+                _ => Err(Errno::Inval),
+            };
+            told("write_state_offset", key.as_ref(), set)
+        };
+        async "__faasm_write_state_from_file"(key: u32, path: u32) -> i32 => {
+            // Both are read as they would be; there are no files.
+            let key = GuestKey::read_c(&mut caller, key)?;
+            guest::read_string(&mut caller, path)?;
+            told("write_state_from_file", key.as_ref(), Err(Errno::NoEnt))
+        };
+        async "__faasm_append_state"(key: u32, at: u32, len: u32) -> () => {
+            let key = GuestKey::read_c(&mut caller, key)?;
+            let appended = match &key {
+                Some(key) => state::append(&mut caller, key.as_str(), at, len).await?,
+                None => Err(Errno::Inval),
+            };
+            told("append_state", key.as_ref(), appended)
+        };
+        async "__faasm_clear_appended_state"(key: u32) -> () => {
+            let key = GuestKey::read_c(&mut caller, key)?;
+            let cleared = match &key {
+                Some(key) => match state::clear_appended(&mut caller, key.as_str()).await {
+                    // Programs clear what others may have left.
+                    Err(Errno::NoEnt) => Ok(()),
+                    cleared => cleared,
+                },
+                None => Err(Errno::Inval),
+            };
+            told("clear_appended_state", key.as_ref(), cleared)
+        };
+    });
+    Ok(())
 }
 
 fn add_transfers(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
+    imports!(linker, MODULE, |caller| {
+        async "__faasm_flag_state_dirty"(key: u32, total: i32) -> () => {
+            let key = GuestKey::read_c(&mut caller, key)?;
+            let flagged = flag(&mut caller, key.as_ref(), total, part(0, total)).await;
+            told("flag_state_dirty", key.as_ref(), flagged)
+        };
+        async "__faasm_flag_state_offset_dirty"(key: u32, total: i32, off: i32, len: i32) -> () => {
+            let key = GuestKey::read_c(&mut caller, key)?;
+            let flagged = flag(&mut caller, key.as_ref(), total, part(off, len)).await;
+            told("flag_state_offset_dirty", key.as_ref(), flagged)
+        };
+        async "__faasm_push_state_partial_mask"(key: u32, mask: u32) -> () => {
+            let key = GuestKey::read_c(&mut caller, key)?;
+            let mask = GuestKey::read_c(&mut caller, mask)?;
+            let pushed = match (&key, mask) {
+                (Some(key), Some(mask)) => {
+                    let what = PushContent::Masked(mask.as_str().to_owned());
+                    state::push(&mut caller, key.as_str(), what).await
+                }
+                _ => Err(Errno::Inval),
+            };
+            told("push_state_partial_mask", key.as_ref(), pushed)
+        };
+        async "__faasm_pull_state"(key: u32, total: i32) -> () => {
+            let key = GuestKey::read_c(&mut caller, key)?;
+            let pulled = pull(&mut caller, key.as_ref(), total).await;
+            told("pull_state", key.as_ref(), pulled)
+        };
+    });
     for (name, flagged) in [("push_state", false), ("push_state_partial", true)] {
-        let import = format!("__faasm_{name}");
-        linker.func_wrap_async(MODULE, &import, move |mut caller, (key,): (u32,)| {
-            Box::new(async move {
+        let import = &format!("__faasm_{name}");
+        imports!(linker, MODULE, |caller| {
+            async import(key: u32) -> () => {
                 let what = if flagged { PushContent::Flagged } else { PushContent::Chunks };
                 let key = GuestKey::read_c(&mut caller, key)?;
                 let pushed = match &key {
@@ -239,39 +174,10 @@ fn add_transfers(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
                     },
                     None => Err(Errno::Inval),
                 };
-                told(name, key.as_ref(), pushed.map(|()| 0)).map(drop)
-            })
-        })?;
+                told(name, key.as_ref(), pushed)
+            };
+        });
     }
-    linker.func_wrap_async(
-        MODULE,
-        "__faasm_push_state_partial_mask",
-        |mut caller, (key, mask): (u32, u32)| {
-            Box::new(async move {
-                let (key, mask) =
-                    (GuestKey::read_c(&mut caller, key)?, GuestKey::read_c(&mut caller, mask)?);
-                let pushed = match (&key, mask) {
-                    (Some(key), Some(mask)) => {
-                        let what = PushContent::Masked(mask.as_str().to_owned());
-                        state::push(&mut caller, key.as_str(), what).await
-                    }
-                    _ => Err(Errno::Inval),
-                };
-                told("push_state_partial_mask", key.as_ref(), pushed.map(|()| 0)).map(drop)
-            })
-        },
-    )?;
-    linker.func_wrap_async(
-        MODULE,
-        "__faasm_pull_state",
-        |mut caller, (key, total): (u32, i32)| {
-            Box::new(async move {
-                let key = GuestKey::read_c(&mut caller, key)?;
-                let pulled = pull(&mut caller, key.as_ref(), total).await;
-                told("pull_state", key.as_ref(), pulled.map(|()| 0)).map(drop)
-            })
-        },
-    )?;
     Ok(())
 }
 
@@ -283,9 +189,9 @@ fn add_locks(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
         ("unlock_state_write", false, LockMode::Write),
     ];
     for (name, take, mode) in locks {
-        let import = format!("__faasm_{name}");
-        linker.func_wrap_async(MODULE, &import, move |mut caller, (key,): (u32,)| {
-            Box::new(async move {
+        let import = &format!("__faasm_{name}");
+        imports!(linker, MODULE, |caller| {
+            async import(key: u32) -> () => {
                 let key = GuestKey::read_c(&mut caller, key)?;
                 let done = match &key {
                     None => Err(Errno::Inval),
@@ -296,9 +202,9 @@ fn add_locks(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
                         state::unlock(&mut caller, key.as_str(), LockReach::Node, mode).await
                     }
                 };
-                told(name, key.as_ref(), done.map(|()| 0)).map(drop)
-            })
-        })?;
+                told(name, key.as_ref(), done)
+            };
+        });
     }
     Ok(())
 }
@@ -430,7 +336,7 @@ async fn open(
 
 /// What an import without room for an error gives; an error ends the call, and says of which value
 /// and why.
-fn told(what: &str, key: Option<&GuestKey>, result: Result<i32, Errno>) -> wasmtime::Result<i32> {
+fn told<T>(what: &str, key: Option<&GuestKey>, result: Result<T, Errno>) -> wasmtime::Result<T> {
     result.map_err(|error| {
         let of = key.map_or("a key that is none", GuestKey::as_str);
         let why = match key {

@@ -12,10 +12,8 @@ use super::descriptors::{OpenDescriptor, OpenFile, rights};
 use super::errors::{WasiFailure, WasiResult, errno};
 use super::{files, of};
 use crate::instance::InstanceState;
-use crate::instance::host::guest;
+use crate::instance::host::{guest, imports};
 
-/// The wasm module of these imports.
-const MODULE: &str = "faasm";
 /// Bytes in a pipe that nobody has read yet.
 const MAX_PIPE: usize = 64 << 10;
 
@@ -114,16 +112,11 @@ impl PipeEnd {
 
 /// Adds them. They give a descriptor, or an error of WASI below 0.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    linker.func_wrap_async(
-        MODULE,
-        "descriptor_copy",
-        |mut caller, (fd, least, exact): (u32, u32, i32)| {
-            Box::new(async move { told(copy(&mut caller, fd, (least, exact)).await) })
-        },
-    )?;
-    linker.func_wrap(MODULE, "pipe_make", |mut caller: Caller<'_, InstanceState>, into: u32| {
-        told(pipe(&mut caller, into))
-    })?;
+    imports!(linker, "faasm", |caller| {
+        async "descriptor_copy"(fd: u32, least: u32, exact: i32) -> i32 =>
+            told(copy(&mut caller, fd, (least, exact)).await);
+        sync "pipe_make"(into: u32) -> i32 => told(pipe(&mut caller, into));
+    });
     Ok(())
 }
 

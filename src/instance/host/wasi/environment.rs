@@ -1,46 +1,47 @@
 //! WASI: the environment, of functions and of ranks.
 
-use wasmtime::{Caller, Linker};
+use wasmtime::{Caller, Linker, Result};
 
 use super::{MODULE, errno};
 use crate::instance::InstanceState;
 use crate::instance::files::InstanceFiles;
-use crate::instance::host::guest;
+use crate::instance::host::{guest, imports};
+
+type Guest<'a> = Caller<'a, InstanceState>;
 
 /// Tells what else is in the environment of an instance, each as `NAME=value`.
 pub type MoreNames = fn(&InstanceState) -> Vec<String>;
 
 /// Adds the two imports. Where others were added before, the linker must allow that.
-pub fn add(linker: &mut Linker<InstanceState>, more: MoreNames) -> wasmtime::Result<()> {
-    linker.func_wrap(
-        MODULE,
-        "environ_sizes_get",
-        move |mut caller: Caller<'_, InstanceState>, count: u32, size: u32| {
-            let all = environment(caller.data(), more);
-            let bytes: usize = all.iter().map(|text| text.len() + 1).sum();
-            let texts = u32::try_from(all.len()).unwrap_or(u32::MAX);
-            guest::write_u32(&mut caller, count, texts)?;
-            guest::write_u32(&mut caller, size, u32::try_from(bytes).unwrap_or(u32::MAX))?;
-            Ok(errno::SUCCESS)
-        },
-    )?;
-    linker.func_wrap(
-        MODULE,
-        "environ_get",
-        move |mut caller: Caller<'_, InstanceState>, pointers: u32, buffer: u32| {
-            let (mut starts, mut texts) = (Vec::new(), Vec::new());
-            for text in environment(caller.data(), more) {
-                let offset = u32::try_from(texts.len()).unwrap_or(u32::MAX);
-                starts.extend_from_slice(&buffer.wrapping_add(offset).to_le_bytes());
-                texts.extend_from_slice(text.as_bytes());
-                texts.push(0);
-            }
-            guest::write(&mut caller, pointers, &starts)?;
-            guest::write(&mut caller, buffer, &texts)?;
-            Ok(errno::SUCCESS)
-        },
-    )?;
+pub fn add(linker: &mut Linker<InstanceState>, more: MoreNames) -> Result<()> {
+    imports!(linker, MODULE, |caller| {
+        sync "environ_sizes_get"(count: u32, size: u32) -> i32 =>
+            write_sizes(caller, more, count, size);
+        sync "environ_get"(pointers: u32, buffer: u32) -> i32 =>
+            write_variables(caller, more, pointers, buffer);
+    });
     Ok(())
+}
+
+fn write_sizes(mut caller: Guest<'_>, more: MoreNames, count: u32, size: u32) -> Result<i32> {
+    let all = environment(caller.data(), more);
+    let bytes: usize = all.iter().map(|text| text.len() + 1).sum();
+    guest::write_u32(&mut caller, count, u32::try_from(all.len()).unwrap_or(u32::MAX))?;
+    guest::write_u32(&mut caller, size, u32::try_from(bytes).unwrap_or(u32::MAX))?;
+    Ok(errno::SUCCESS)
+}
+
+fn write_variables(mut caller: Guest<'_>, more: MoreNames, list: u32, buffer: u32) -> Result<i32> {
+    let (mut starts, mut texts) = (Vec::new(), Vec::new());
+    for text in environment(caller.data(), more) {
+        let offset = u32::try_from(texts.len()).unwrap_or(u32::MAX);
+        starts.extend_from_slice(&buffer.wrapping_add(offset).to_le_bytes());
+        texts.extend_from_slice(text.as_bytes());
+        texts.push(0);
+    }
+    guest::write(&mut caller, list, &starts)?;
+    guest::write(&mut caller, buffer, &texts)?;
+    Ok(errno::SUCCESS)
 }
 
 /// All of it. Of a name that is given more than once the last value counts: first what the host says, then the

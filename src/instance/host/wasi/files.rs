@@ -14,7 +14,7 @@ use crate::files::{FileAbout, FileKind};
 use crate::instance::InstanceState;
 use crate::instance::files::made::MadeKind;
 use crate::instance::files::{FileSpace, InstanceFiles, Place};
-use crate::instance::host::{guest, waits};
+use crate::instance::host::{guest, imports, waits};
 use crate::instance::network::rules::NetworkProtocol;
 use crate::instance::network::socket::GuestSocket;
 
@@ -59,142 +59,43 @@ pub async fn space(caller: &mut Caller<'_, InstanceState>) -> WasiResult<Arc<Fil
 
 /// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    add_root(linker)?;
-    add_state(linker)?;
-    add_content(linker)?;
-    linker.func_wrap_async(MODULE, "fd_close", |mut caller, (fd,): (u32,)| {
-        Box::new(async move { answer(close(&mut caller, fd).await) })
-    })?;
-    linker.func_wrap_async("faasm", "close_keeping_locks", |mut caller, (fd,): (u32,)| {
-        Box::new(async move {
-            let file = of(&mut caller).table.take(fd).map(|open| open.file().cloned());
-            // The library only truncates through it, so it has no data of its own to flush.
-            answer(file.map(|file| file.into_iter().for_each(|file| file.mount.let_go(file.copy))))
-        })
-    })?;
-    linker.func_wrap_async(MODULE, "fd_renumber", |mut caller, (from, to): (u32, u32)| {
-        Box::new(async move {
+    imports!(linker, MODULE, |caller| {
+        sync "fd_prestat_get"(fd: u32, at: u32) -> i32 => answer(prestat(&mut caller, fd, at));
+        sync "fd_prestat_dir_name"(fd: u32, at: u32, len: u32) -> i32 =>
+            answer(prestat_name(&mut caller, fd, at, len));
+        sync "fd_fdstat_get"(fd: u32, into: u32) -> i32 => answer(fdstat(&mut caller, fd, into));
+        sync "fd_fdstat_set_flags"(fd: u32, new: u32) -> i32 =>
+            answer(set_flags(&mut caller, fd, new));
+        sync "fd_fdstat_set_rights"(fd: u32, rights: u64, inherited: u64) -> i32 =>
+            answer(of(&mut caller).table.get(fd).and_then(|open| open.restrict(rights, inherited)));
+        sync "fd_advise"(fd: u32, _at: u64, _len: u64, advice: u32) -> i32 =>
+            answer(advise(&mut caller, fd, advice));
+        async "fd_filestat_get"(fd: u32, into: u32) -> i32 =>
+            answer(filestat(&mut caller, fd, into).await);
+        async "fd_filestat_set_times"(fd: u32, accessed: u64, modified: u64, which: u32) -> i32 =>
+            answer(set_times(&mut caller, fd, times(accessed, modified, which)).await);
+        async "fd_filestat_set_size"(fd: u32, len: u64) -> i32 =>
+            answer(resize(&mut caller, fd, rights::SIZE, len).await);
+        async "fd_allocate"(fd: u32, at: u64, len: u64) -> i32 => {
+            let end = at.checked_add(len).filter(|_| len > 0);
+            let Some(end) = end else { return Ok(errno::INVAL) };
+            answer(resize(&mut caller, fd, rights::ALLOCATE, end).await)
+        };
+        async "fd_readdir"(fd: u32, into: u32, len: u32, cookie: u64, used: u32) -> i32 =>
+            answer(list(&mut caller, fd, (into, len), cookie, used).await);
+        async "fd_close"(fd: u32) -> i32 => answer(close(&mut caller, fd).await);
+        async "fd_renumber"(from: u32, to: u32) -> i32 => {
             let replaced = of(&mut caller).table.renumber(from, to);
             answer(match replaced {
                 Ok(Some(replaced)) => closed(&mut caller, replaced).await,
                 Ok(None) => Ok(()),
                 Err(error) => Err(error),
             })
-        })
-    })?;
-    linker.func_wrap_async(
-        MODULE,
-        "fd_readdir",
-        |mut caller, (fd, into, len, cookie, used): (u32, u32, u32, u64, u32)| {
-            Box::new(async move { answer(list(&mut caller, fd, (into, len), cookie, used).await) })
-        },
-    )?;
-    Ok(())
-}
-
-/// The one folder that is open from the beginning.
-fn add_root(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    fn is_root(caller: &mut Caller<'_, InstanceState>, fd: u32) -> bool {
-        fd == FIRST
-            && matches!(of(caller).table.get(fd), Ok(open) if matches!(open.what, OpenDescriptor::Root))
-    }
-    linker.func_wrap(
-        MODULE,
-        "fd_prestat_get",
-        |mut caller: Caller<'_, InstanceState>, fd: u32, at: u32| {
-            if !is_root(&mut caller, fd) {
-                return Ok(errno::BADF);
-            }
-            // A folder, whose name has one byte.
-            guest::write(&mut caller, at, &[0, 0, 0, 0, 1, 0, 0, 0]).map(|()| errno::SUCCESS)
-        },
-    )?;
-    linker.func_wrap(
-        MODULE,
-        "fd_prestat_dir_name",
-        |mut caller: Caller<'_, InstanceState>, fd: u32, at: u32, len: u32| match (
-            is_root(&mut caller, fd),
-            len,
-        ) {
-            (false, _) => Ok(errno::BADF),
-            (true, 0) => Ok(errno::NAMETOOLONG),
-            (true, _) => guest::write(&mut caller, at, b"/").map(|()| errno::SUCCESS),
-        },
-    )?;
-    Ok(())
-}
-
-/// Flags, rights, and what `fstat` tells.
-fn add_state(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    linker.func_wrap(
-        MODULE,
-        "fd_fdstat_get",
-        |mut caller: Caller<'_, InstanceState>, fd: u32, into: u32| {
-            answer(fdstat(&mut caller, fd, into))
-        },
-    )?;
-    linker.func_wrap(
-        MODULE,
-        "fd_fdstat_set_flags",
-        |mut caller: Caller<'_, InstanceState>, fd: u32, new: u32| {
-            answer(of(&mut caller).table.get(fd).and_then(|open| {
-                open.may(rights::SET_FLAGS)?;
-                let new = u16::try_from(new).ok().filter(|new| new & !flags::ALL == 0);
-                let new = new.ok_or(errno::INVAL)?;
-                open.state.lock().flags = new;
-                if let Some(socket) = open.socket() {
-                    socket.set(|settings| settings.nonblocking = new & flags::NONBLOCK != 0);
-                }
-                Ok(())
-            }))
-        },
-    )?;
-    linker.func_wrap(
-        MODULE,
-        "fd_fdstat_set_rights",
-        |mut caller: Caller<'_, InstanceState>, fd: u32, rights: u64, inherited: u64| {
-            let open = of(&mut caller).table.get(fd);
-            answer(open.and_then(|open| open.restrict(rights, inherited)))
-        },
-    )?;
-    linker.func_wrap_async(MODULE, "fd_filestat_get", |mut caller, (fd, into): (u32, u32)| {
-        Box::new(async move { answer(filestat(&mut caller, fd, into).await) })
-    })?;
-    linker.func_wrap_async(
-        MODULE,
-        "fd_filestat_set_times",
-        |mut caller, (fd, accessed, modified, which): (u32, u64, u64, u32)| {
-            Box::new(async move {
-                answer(set_times(&mut caller, fd, times(accessed, modified, which)).await)
-            })
-        },
-    )?;
-    Ok(())
-}
-
-/// Lengths, and keeping what was written.
-fn add_content(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    linker.func_wrap_async(
-        MODULE,
-        "fd_filestat_set_size",
-        |mut caller, (fd, len): (u32, u64)| {
-            Box::new(async move { answer(resize(&mut caller, fd, rights::SIZE, len).await) })
-        },
-    )?;
-    linker.func_wrap_async(
-        MODULE,
-        "fd_allocate",
-        |mut caller, (fd, at, len): (u32, u64, u64)| {
-            Box::new(async move {
-                let end = at.checked_add(len).filter(|_| len > 0);
-                let Some(end) = end else { return Ok(errno::INVAL) };
-                answer(resize(&mut caller, fd, rights::ALLOCATE, end).await)
-            })
-        },
-    )?;
+        };
+    });
     for name in ["fd_sync", "fd_datasync"] {
-        linker.func_wrap_async(MODULE, name, |mut caller, (fd,): (u32,)| {
-            Box::new(async move {
+        imports!(linker, MODULE, |caller| {
+            async name(fd: u32) -> i32 => {
                 let open = match of(&mut caller).table.get(fd) {
                     Ok(open) => open,
                     Err(error) => return answer(Err(error)),
@@ -202,25 +103,67 @@ fn add_content(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
                 let Some(file) = open.file() else { return Ok(errno::SUCCESS) };
                 let sent = wait(&mut caller, file.sync()).await;
                 answer(sent.map_err(Into::into))
-            })
-        })?;
+            };
+        });
     }
-    // Advice may be ignored, but not that it is none.
-    linker.func_wrap(
-        MODULE,
-        "fd_advise",
-        |mut caller: Caller<'_, InstanceState>, fd: u32, _: u64, _: u64, advice: u32| {
-            answer(of(&mut caller).table.get(fd).and_then(|open| match &open.what {
-                OpenDescriptor::Root | OpenDescriptor::Folder(_) => Err(errno::BADF.into()),
-                OpenDescriptor::Device(_) | OpenDescriptor::Pipe(_) | OpenDescriptor::Socket(_) => {
-                    Err(errno::SPIPE.into())
-                }
-                _ if advice > 5 => Err(errno::INVAL.into()),
-                _ => Ok(()),
-            }))
-        },
-    )?;
+    imports!(linker, "faasm", |caller| {
+        async "close_keeping_locks"(fd: u32) -> i32 => {
+            let file = of(&mut caller).table.take(fd).map(|open| open.file().cloned());
+            // The library only truncates through it, so it has no data of its own to flush.
+            answer(file.map(|file| file.into_iter().for_each(|file| file.mount.let_go(file.copy))))
+        };
+    });
     Ok(())
+}
+
+/// Fails unless `fd` is the root, which is the only preopened directory.
+fn check_preopened(caller: &mut Caller<'_, InstanceState>, fd: u32) -> WasiResult<()> {
+    let is_root = fd == FIRST
+        && of(caller).table.get(fd).is_ok_and(|open| matches!(open.what, OpenDescriptor::Root));
+    if is_root { Ok(()) } else { Err(errno::BADF.into()) }
+}
+
+fn prestat(caller: &mut Caller<'_, InstanceState>, fd: u32, at: u32) -> WasiResult<()> {
+    check_preopened(caller, fd)?;
+    // A folder, whose name has one byte.
+    Ok(guest::write(caller, at, &[0, 0, 0, 0, 1, 0, 0, 0])?)
+}
+
+fn prestat_name(
+    caller: &mut Caller<'_, InstanceState>,
+    fd: u32,
+    at: u32,
+    len: u32,
+) -> WasiResult<()> {
+    check_preopened(caller, fd)?;
+    if len == 0 {
+        return Err(errno::NAMETOOLONG.into());
+    }
+    Ok(guest::write(caller, at, b"/")?)
+}
+
+fn set_flags(caller: &mut Caller<'_, InstanceState>, fd: u32, new: u32) -> WasiResult<()> {
+    let open = of(caller).table.get(fd)?;
+    open.may(rights::SET_FLAGS)?;
+    let new = u16::try_from(new).ok().filter(|new| new & !flags::ALL == 0).ok_or(errno::INVAL)?;
+    open.state.lock().flags = new;
+    if let Some(socket) = open.socket() {
+        socket.set(|settings| settings.nonblocking = new & flags::NONBLOCK != 0);
+    }
+    Ok(())
+}
+
+/// Validates the advice, and then ignores it.
+fn advise(caller: &mut Caller<'_, InstanceState>, fd: u32, advice: u32) -> WasiResult<()> {
+    let open = of(caller).table.get(fd)?;
+    match &open.what {
+        OpenDescriptor::Root | OpenDescriptor::Folder(_) => Err(errno::BADF.into()),
+        OpenDescriptor::Device(_) | OpenDescriptor::Pipe(_) | OpenDescriptor::Socket(_) => {
+            Err(errno::SPIPE.into())
+        }
+        _ if advice > 5 => Err(errno::INVAL.into()),
+        _ => Ok(()),
+    }
 }
 
 async fn close(caller: &mut Caller<'_, InstanceState>, fd: u32) -> WasiResult<()> {

@@ -16,11 +16,9 @@ use super::poll::MAX_SLEEP;
 use crate::files::locks::{FLOCK, FileLock, LockOwner, RECORD_LOCKS};
 use crate::files::{FileError, LockRequest};
 use crate::instance::InstanceState;
-use crate::instance::host::guest;
 use crate::instance::host::state::resting;
+use crate::instance::host::{guest, imports};
 
-/// The wasm module of these imports.
-const MODULE: &str = "faasm";
 /// The lock types of `fcntl`.
 const READ: i32 = 0;
 const WRITE: i32 = 1;
@@ -47,24 +45,15 @@ struct GuestLock {
 
 /// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    linker.func_wrap_async(
-        MODULE,
-        "file_lock_control",
-        |mut caller, (fd, owner, command, at): (u32, u32, u32, u32)| {
-            Box::new(async move { answer(control(&mut caller, fd, owner, command, at).await) })
-        },
-    )?;
-    linker.func_wrap_async(
-        MODULE,
-        "file_lock",
-        |mut caller, (fd, how, start, len, ms): (u32, u32, u64, u64, i64)| {
-            Box::new(async move {
-                // A lock without an end includes `FLOCK`, so it conflicts with both kinds.
-                let end = if len == 0 { u64::MAX } else { start.saturating_add(len) };
-                answer(unspecified(&mut caller, fd, how, start..end, ms).await)
-            })
-        },
-    )?;
+    imports!(linker, "faasm", |caller| {
+        async "file_lock_control"(fd: u32, owner: u32, command: u32, at: u32) -> i32 =>
+            answer(control(&mut caller, fd, owner, command, at).await);
+        async "file_lock"(fd: u32, how: u32, start: u64, len: u64, ms: i64) -> i32 => {
+            // A lock without an end includes `FLOCK`, so it conflicts with both kinds.
+            let end = if len == 0 { u64::MAX } else { start.saturating_add(len) };
+            answer(unspecified(&mut caller, fd, how, start..end, ms).await)
+        };
+    });
     Ok(())
 }
 

@@ -30,6 +30,7 @@ use bytes::Bytes;
 use tokio::task::JoinHandle;
 use wasmtime::{Caller, Linker};
 
+use super::imports;
 use crate::instance::InstanceState;
 use crate::instance::files::{InstanceFiles, SpaceFile};
 use crate::wire::function::FunctionSettings;
@@ -119,19 +120,15 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
 
 /// What no function has: connections that came to it, signals.
 fn refused(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    linker.func_wrap(MODULE, "proc_raise", |_: u32| errno::NOTSUP)?;
-    linker.func_wrap(
-        MODULE,
-        "sock_accept",
-        |mut caller: Caller<'_, InstanceState>, fd: u32, _: u32, _: u32| match of(&mut caller)
-            .table
-            .get(fd)
-        {
-            Ok(open) if open.socket().is_some() => errno::PERM,
-            Ok(_) => errno::NOTSOCK,
-            Err(_) => errno::BADF,
-        },
-    )?;
+    imports!(linker, MODULE, |caller| {
+        sync "proc_raise"(_signal: u32) -> i32 => Ok(errno::NOTSUP);
+        sync "sock_accept"(fd: u32, _flags: u32, _into: u32) -> i32 =>
+            Ok(match of(&mut caller).table.get(fd) {
+                Ok(open) if open.socket().is_some() => errno::PERM,
+                Ok(_) => errno::NOTSOCK,
+                Err(_) => errno::BADF,
+            });
+    });
     Ok(())
 }
 

@@ -13,7 +13,7 @@ use crate::files::change::NewEntry;
 use crate::instance::InstanceState;
 use crate::instance::files::made::{MadeEntry, MadeKind, TextFacts};
 use crate::instance::files::{FileSpace, OpenManner, OpenedPath, PathStart, Place};
-use crate::instance::host::guest;
+use crate::instance::host::{guest, imports};
 
 /// How often it is said what could not be opened: a program may try for ever.
 const MOST_TOLD: usize = 10;
@@ -61,124 +61,47 @@ async fn folder(
 
 /// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    add_looking(linker)?;
-    add_changing(linker)?;
-    add_links(linker)
-}
-
-fn add_looking(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    linker.func_wrap_async(
-        MODULE,
-        "path_open",
-        |mut caller,
-         (fd, follow, path, len, how, rights, inherited, flags, into): (
-            u32,
-            u32,
-            u32,
-            u32,
-            u32,
-            u64,
-            u64,
-            u32,
-            u32,
-        )| {
-            Box::new(async move {
-                let asked = AskedOpen { fd, follow, how, rights, inherited, flags };
-                let opened = match name(&mut caller, (path, len)) {
-                    Ok(name) => open(&mut caller, &name, asked).await,
-                    Err(error) => Err(error),
-                };
-                let told = opened.and_then(|fd| Ok(guest::write_u32(&mut caller, into, fd)?));
-                answer(told)
-            })
-        },
-    )?;
-    linker.func_wrap_async(
-        MODULE,
-        "path_filestat_get",
-        |mut caller, (fd, how, path, len, into): (u32, u32, u32, u32, u32)| {
-            Box::new(async move { answer(filestat(&mut caller, fd, how, (path, len), into).await) })
-        },
-    )?;
-    linker.func_wrap_async(
-        MODULE,
-        "path_filestat_set_times",
-        |mut caller,
-         (fd, how, path, len, accessed, modified, which): (u32, u32, u32, u32, u64, u64, u32)| {
-            Box::new(async move {
-                let times = times(accessed, modified, which);
-                answer(set_times(&mut caller, fd, how, (path, len), times).await)
-            })
-        },
-    )?;
-    Ok(())
-}
-
-fn add_changing(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    linker.func_wrap_async(
-        MODULE,
-        "path_create_directory",
-        |mut caller, (fd, path, len): (u32, u32, u32)| {
-            Box::new(
-                async move { answer(make(&mut caller, fd, (path, len), NewEntry::Folder).await) },
-            )
-        },
-    )?;
-    for (import, is_folder) in [("path_remove_directory", true), ("path_unlink_file", false)] {
-        linker.func_wrap_async(
-            MODULE,
-            import,
-            move |mut caller, (fd, path, len): (u32, u32, u32)| {
-                Box::new(
-                    async move { answer(remove(&mut caller, fd, (path, len), is_folder).await) },
-                )
-            },
-        )?;
-    }
-    linker.func_wrap_async(
-        MODULE,
-        "path_rename",
-        |mut caller, (fd, from, n, to_fd, to, m): (u32, u32, u32, u32, u32, u32)| {
-            Box::new(
-                async move { answer(rename(&mut caller, (fd, (from, n)), (to_fd, (to, m))).await) },
-            )
-        },
-    )?;
-    Ok(())
-}
-
-fn add_links(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    linker.func_wrap_async(
-        MODULE,
-        "path_link",
-        |mut caller, (fd, how, from, n, to_fd, to, m): (u32, u32, u32, u32, u32, u32, u32)| {
-            Box::new(async move {
-                answer(link(&mut caller, (fd, (from, n)), how, (to_fd, (to, m))).await)
-            })
-        },
-    )?;
-    linker.func_wrap_async(
-        MODULE,
-        "path_symlink",
-        |mut caller, (target, n, fd, path, len): (u32, u32, u32, u32, u32)| {
-            Box::new(async move {
-                answer(match name(&mut caller, (target, n)) {
-                    Ok(target) if target.is_empty() => Err(errno::NOENT.into()),
-                    Ok(target) => make(&mut caller, fd, (path, len), NewEntry::Link(target)).await,
-                    Err(error) => Err(error),
-                })
-            })
-        },
-    )?;
-    linker.func_wrap_async(
-        MODULE,
-        "path_readlink",
-        |mut caller, (fd, path, len, into, room, used): (u32, u32, u32, u32, u32, u32)| {
-            Box::new(async move {
-                answer(read_link(&mut caller, fd, (path, len), (into, room), used).await)
-            })
-        },
-    )?;
+    imports!(linker, MODULE, |caller| {
+        async "path_open"(
+            fd: u32, follow: u32, path: u32, len: u32, how: u32, rights: u64, inherited: u64,
+            flags: u32, into: u32,
+        ) -> i32 => {
+            let asked = AskedOpen { fd, follow, how, rights, inherited, flags };
+            let opened = match name(&mut caller, (path, len)) {
+                Ok(name) => open(&mut caller, &name, asked).await,
+                Err(error) => Err(error),
+            };
+            answer(opened.and_then(|fd| Ok(guest::write_u32(&mut caller, into, fd)?)))
+        };
+        async "path_filestat_get"(fd: u32, how: u32, path: u32, len: u32, into: u32) -> i32 =>
+            answer(filestat(&mut caller, fd, how, (path, len), into).await);
+        async "path_filestat_set_times"(
+            fd: u32, how: u32, path: u32, len: u32, accessed: u64, modified: u64, which: u32,
+        ) -> i32 => {
+            let times = times(accessed, modified, which);
+            answer(set_times(&mut caller, fd, how, (path, len), times).await)
+        };
+        async "path_create_directory"(fd: u32, path: u32, len: u32) -> i32 =>
+            answer(make(&mut caller, fd, (path, len), NewEntry::Folder).await);
+        async "path_remove_directory"(fd: u32, path: u32, len: u32) -> i32 =>
+            answer(remove(&mut caller, fd, (path, len), true).await);
+        async "path_unlink_file"(fd: u32, path: u32, len: u32) -> i32 =>
+            answer(remove(&mut caller, fd, (path, len), false).await);
+        async "path_rename"(fd: u32, from: u32, n: u32, to_fd: u32, to: u32, m: u32) -> i32 =>
+            answer(rename(&mut caller, (fd, (from, n)), (to_fd, (to, m))).await);
+        async "path_link"(
+            fd: u32, how: u32, from: u32, n: u32, to_fd: u32, to: u32, m: u32,
+        ) -> i32 => answer(link(&mut caller, (fd, (from, n)), how, (to_fd, (to, m))).await);
+        async "path_symlink"(target: u32, n: u32, fd: u32, path: u32, len: u32) -> i32 =>
+            answer(match name(&mut caller, (target, n)) {
+                Ok(target) if target.is_empty() => Err(errno::NOENT.into()),
+                Ok(target) => make(&mut caller, fd, (path, len), NewEntry::Link(target)).await,
+                Err(error) => Err(error),
+            });
+        async "path_readlink"(
+            fd: u32, path: u32, len: u32, into: u32, room: u32, used: u32,
+        ) -> i32 => answer(read_link(&mut caller, fd, (path, len), (into, room), used).await);
+    });
     Ok(())
 }
 

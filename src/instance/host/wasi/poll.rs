@@ -13,7 +13,7 @@ use super::process::clock;
 use super::{MODULE, of, streams};
 use crate::instance::InstanceState;
 use crate::instance::files::made::DeviceFile;
-use crate::instance::host::{guest, waits};
+use crate::instance::host::{guest, imports, waits};
 use crate::instance::network::socket::{GuestSocket, SocketEvent};
 
 /// Most events waited for at once.
@@ -46,22 +46,17 @@ enum PollKind {
 
 /// Adds it.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    linker.func_wrap_async(
-        MODULE,
-        "poll_oneoff",
-        |mut caller, (subscriptions, events, n, stored): (u32, u32, u32, u32)| {
-            Box::new(async move {
-                if !(1..=MAX_SUBSCRIPTIONS).contains(&n) {
-                    return Ok(errno::INVAL);
-                }
-                let found = poll(&mut caller, subscriptions, n).await?;
-                guest::write(&mut caller, events, &found.concat())?;
-                let count = u32::try_from(found.len()).unwrap_or(u32::MAX);
-                guest::write_u32(&mut caller, stored, count)?;
-                Ok::<_, wasmtime::Error>(errno::SUCCESS)
-            })
-        },
-    )?;
+    imports!(linker, MODULE, |caller| {
+        async "poll_oneoff"(subscriptions: u32, events: u32, n: u32, stored: u32) -> i32 => {
+            if !(1..=MAX_SUBSCRIPTIONS).contains(&n) {
+                return Ok(errno::INVAL);
+            }
+            let found = poll(&mut caller, subscriptions, n).await?;
+            guest::write(&mut caller, events, &found.concat())?;
+            guest::write_u32(&mut caller, stored, u32::try_from(found.len()).unwrap_or(u32::MAX))?;
+            Ok(errno::SUCCESS)
+        };
+    });
     Ok(())
 }
 

@@ -5,7 +5,7 @@ use wasmtime::{Caller, Linker};
 
 use super::{MODULE, errno};
 use crate::coop::yield_now;
-use crate::instance::host::guest;
+use crate::instance::host::{guest, imports};
 use crate::instance::{GuestStop, InstanceState};
 
 /// Random bytes made before the others of this worker have their turn.
@@ -15,28 +15,23 @@ type Result = wasmtime::Result<i32>;
 
 /// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    linker.func_wrap(MODULE, "args_sizes_get", args_sizes_get)?;
-    linker.func_wrap(MODULE, "args_get", args_get)?;
-    linker.func_wrap(MODULE, "clock_res_get", clock_res_get)?;
-    linker.func_wrap(MODULE, "clock_time_get", clock_time_get)?;
-    linker.func_wrap_async(MODULE, "random_get", |mut caller, (at, len): (u32, u32)| {
-        Box::new(async move { random_get(&mut caller, at, len).await })
-    })?;
-    linker.func_wrap_async(MODULE, "sched_yield", |_, ()| {
-        Box::new(async {
+    imports!(linker, MODULE, |caller| {
+        sync "args_sizes_get"(count: u32, size: u32) -> i32 => args_sizes_get(caller, count, size);
+        sync "args_get"(argv: u32, buffer: u32) -> i32 => args_get(caller, argv, buffer);
+        sync "clock_res_get"(id: u32, at: u32) -> i32 => clock_res_get(caller, id, at);
+        sync "clock_time_get"(id: u32, _precision: u64, at: u32) -> i32 =>
+            clock_time_get(caller, id, at);
+        async "random_get"(at: u32, len: u32) -> i32 => random_get(&mut caller, at, len).await;
+        async "sched_yield"() -> i32 => {
             yield_now().await;
-            errno::SUCCESS
-        })
-    })?;
-    linker.func_wrap(
-        MODULE,
-        "proc_exit",
-        |caller: Caller<'_, InstanceState>, code: i32| -> wasmtime::Result<()> {
+            Ok(errno::SUCCESS)
+        };
+        sync "proc_exit"(code: i32) -> () => {
             // Programs of MPI end as processes do.
             let code = if caller.data().mpi.is_some() { code & 255 } else { code };
             Err(wasmtime::Error::new(GuestStop::Exit(code)))
-        },
-    )?;
+        };
+    });
     Ok(())
 }
 
@@ -102,12 +97,7 @@ fn clock_res_get(mut caller: Caller<'_, InstanceState>, id: u32, at: u32) -> Res
     Ok(errno::SUCCESS)
 }
 
-fn clock_time_get(
-    mut caller: Caller<'_, InstanceState>,
-    id: u32,
-    _precision: u64,
-    at: u32,
-) -> Result {
+fn clock_time_get(mut caller: Caller<'_, InstanceState>, id: u32, at: u32) -> Result {
     let Some(now) = clock(caller.data(), id) else { return Ok(errno::INVAL) };
     guest::write(&mut caller, at, &now.to_le_bytes())?;
     Ok(errno::SUCCESS)

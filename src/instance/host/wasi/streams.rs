@@ -17,7 +17,7 @@ use crate::coop::yield_now;
 use crate::instance::InstanceState;
 use crate::instance::files::SpaceFile;
 use crate::instance::files::made::DeviceFile;
-use crate::instance::host::{guest, sockets, waits};
+use crate::instance::host::{guest, imports, sockets, waits};
 
 /// Most buffers of one call, as POSIX's IOV_MAX.
 pub const MAX_BUFFERS: u32 = 1024;
@@ -36,61 +36,27 @@ const ANSWER: Duration = Duration::from_millis(10);
 
 /// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    linker.func_wrap_async(
-        MODULE,
-        "fd_read",
-        |mut caller, (fd, buffers, n, done): (u32, u32, u32, u32)| {
-            Box::new(async move { answer(read(&mut caller, fd, (buffers, n), None, done).await) })
-        },
-    )?;
-    linker.func_wrap_async(
-        MODULE,
-        "fd_pread",
-        |mut caller, (fd, buffers, n, at, done): (u32, u32, u32, u64, u32)| {
-            Box::new(
-                async move { answer(read(&mut caller, fd, (buffers, n), Some(at), done).await) },
-            )
-        },
-    )?;
-    linker.func_wrap_async(
-        MODULE,
-        "fd_write",
-        |mut caller, (fd, buffers, n, done): (u32, u32, u32, u32)| {
-            Box::new(async move { answer(write(&mut caller, fd, (buffers, n), None, done).await) })
-        },
-    )?;
-    linker.func_wrap_async(
-        MODULE,
-        "fd_pwrite",
-        |mut caller, (fd, buffers, n, at, done): (u32, u32, u32, u64, u32)| {
-            Box::new(
-                async move { answer(write(&mut caller, fd, (buffers, n), Some(at), done).await) },
-            )
-        },
-    )?;
-    linker.func_wrap_async(
-        MODULE,
-        "fd_seek",
-        |mut caller, (fd, offset, whence, into): (u32, i64, u32, u32)| {
-            Box::new(async move {
-                // Another node may have changed the length.
-                let open = of(&mut caller).table.get(fd).ok().filter(|_| whence == FROM_END);
-                if let Some(file) = open.as_deref().and_then(OpenFile::file)
-                    && let Err(error) = wait(&mut caller, file.mount.refresh()).await
-                {
-                    return answer(Err(error.into()));
-                }
-                answer(seek(&mut caller, fd, (offset, whence), into))
-            })
-        },
-    )?;
-    linker.func_wrap(
-        MODULE,
-        "fd_tell",
-        |mut caller: Caller<'_, InstanceState>, fd: u32, into: u32| {
-            answer(seek(&mut caller, fd, (0, 1), into))
-        },
-    )?;
+    imports!(linker, MODULE, |caller| {
+        async "fd_read"(fd: u32, buffers: u32, n: u32, done: u32) -> i32 =>
+            answer(read(&mut caller, fd, (buffers, n), None, done).await);
+        async "fd_pread"(fd: u32, buffers: u32, n: u32, at: u64, done: u32) -> i32 =>
+            answer(read(&mut caller, fd, (buffers, n), Some(at), done).await);
+        async "fd_write"(fd: u32, buffers: u32, n: u32, done: u32) -> i32 =>
+            answer(write(&mut caller, fd, (buffers, n), None, done).await);
+        async "fd_pwrite"(fd: u32, buffers: u32, n: u32, at: u64, done: u32) -> i32 =>
+            answer(write(&mut caller, fd, (buffers, n), Some(at), done).await);
+        async "fd_seek"(fd: u32, offset: i64, whence: u32, into: u32) -> i32 => {
+            // Another node may have changed the length.
+            let open = of(&mut caller).table.get(fd).ok().filter(|_| whence == FROM_END);
+            if let Some(file) = open.as_deref().and_then(OpenFile::file)
+                && let Err(error) = wait(&mut caller, file.mount.refresh()).await
+            {
+                return answer(Err(error.into()));
+            }
+            answer(seek(&mut caller, fd, (offset, whence), into))
+        };
+        sync "fd_tell"(fd: u32, into: u32) -> i32 => answer(seek(&mut caller, fd, (0, 1), into));
+    });
     Ok(())
 }
 

@@ -1,0 +1,51 @@
+//! The macro that registers host imports with a linker.
+
+/// Registers imports of one wasm module, and returns from the enclosing function if that fails.
+///
+/// ```text
+/// imports!(linker, "faasm", |caller| {
+///     sync "cancel"(call: u32) -> i32 => Ok(cancel(&caller, call));
+///     async "input_read"(at: u32, len: u32) -> i32 => input_read(&mut caller, at, len).await;
+/// });
+/// ```
+///
+/// An entry gives the import's name (a literal or a `&str` variable), its wasm signature and its
+/// handler. The handler is an expression of type `wasmtime::Result<_>`, whose error traps the
+/// guest. It sees the parameters and the [`Caller`](wasmtime::Caller), and may use `?` and
+/// `return`. Only an `async` handler may wait, at the cost of one boxed future per call.
+macro_rules! imports {
+    ($linker:ident, $module:expr, |$caller:ident| {
+        $($kind:ident $name:tt($($param:ident: $ty:ty),* $(,)?) -> $ret:ty => $handler:expr;)*
+    }) => {
+        $($crate::instance::host::imports!(
+            @$kind $linker, $module, $name, $caller, ($($param: $ty),*), $ret, $handler
+        )?;)*
+    };
+    (@sync $linker:ident, $module:expr, $name:tt, $caller:ident,
+        ($($param:ident: $ty:ty),*), $ret:ty, $handler:expr
+    ) => {
+        $linker.func_wrap(
+            $module,
+            $name,
+            move |#[allow(unused_mut, unused_variables)]
+                  mut $caller: wasmtime::Caller<'_, $crate::instance::InstanceState>
+                  $(, $param: $ty)*|
+                  -> wasmtime::Result<$ret> { $handler },
+        )
+    };
+    (@async $linker:ident, $module:expr, $name:tt, $caller:ident,
+        ($($param:ident: $ty:ty),*), $ret:ty, $handler:expr
+    ) => {
+        $linker.func_wrap_async(
+            $module,
+            $name,
+            move |#[allow(unused_mut, unused_variables)] mut $caller, ($($param,)*): ($($ty,)*)| {
+                Box::new(async move {
+                    let result: wasmtime::Result<$ret> = $handler;
+                    result
+                })
+            },
+        )
+    };
+}
+pub(crate) use imports;
