@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::GlobalArgs;
-use super::client::{self, ClientRequest, ClusterClient};
+use super::client::{self, ClusterClient};
 use super::cluster::layout::ClusterDirectory;
 use super::cluster::make::write_whole;
 use super::exit::CliError;
@@ -57,8 +57,7 @@ pub fn keep_all(globals: &GlobalArgs, client: &ClusterClient) -> Result<String, 
 }
 
 fn trusted(client: &ClusterClient) -> Result<String, CliError> {
-    let reply = client.ask(ClientRequest::get("/v1/certs/ca"))?;
-    let pem = String::from_utf8_lossy(&reply.body).into_owned();
+    let pem = String::from_utf8_lossy(&client.ca_certs()?).into_owned();
     // Nothing else is to take the place of what clients trust.
     authority_hash(&pem).map_err(|error| CliError::local(error.to_string()))?;
     Ok(pem)

@@ -6,13 +6,12 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 
-use super::client::{ANSWER, ClientRequest, ClusterClient, MARGIN};
+use super::client::{CallQuery, ClusterClient, MARGIN};
 use super::exit::{CliError, ExitCodes};
 use super::follow::{self, PrintEnd, WAIT_STEP};
 use super::table::{TextTable, micros, or_dash, size};
 use super::{GlobalArgs, jobs, left, out};
-use crate::api::calls::{CallView, CallsView, CancelledView, LIVE_CURSOR, SubmittedView};
-use crate::api::query::encode;
+use crate::api::calls::{CallView, CallsView, LIVE_CURSOR};
 use crate::calls::MAX_DEADLINE;
 use crate::clock::now_us;
 use crate::config::units::parse_duration;
@@ -43,8 +42,8 @@ impl CallName {
             Self::Id(call) => return Ok(call.to_string()),
             Self::Newest(function) => function,
         };
-        let path = format!("/v1/calls?phase=all&limit=1&function={function}");
-        let found: CallsView = client.json(ClientRequest::get(&path))?;
+        let query = CallQuery { phases: &["all"], limit: Some(1), ..CallQuery::default() };
+        let found = client.calls(CallQuery { function: Some(function), ..query })?;
         let newest = found.calls.into_iter().next().map(|call| call.call);
         newest.ok_or_else(|| CliError::local(format!("no call of {function} is remembered")))
     }
@@ -152,9 +151,7 @@ pub fn status(globals: &GlobalArgs, args: &StatusArgs) -> Result<(), CliError> {
     let record = loop {
         let left = until.saturating_duration_since(Instant::now());
         let step = left.min(WAIT_STEP);
-        let path = format!("/v1/calls/{call}?wait={}ms", step.as_millis());
-        let ask = ClientRequest { within: step + MARGIN, ..ClientRequest::get(&path) };
-        let record: CallView = client.json(ask)?;
+        let record = client.await_call(&call, step, step + MARGIN)?;
         if record.phase == "done" || left == step {
             break record;
         }
@@ -173,13 +170,10 @@ pub fn output(globals: &GlobalArgs, args: &OutputArgs) -> Result<(), CliError> {
     if let Some(folder) = &args.save {
         return left::save(&client, &call, folder);
     }
-    let path = format!("/v1/calls/{call}/output");
-    let reply = client.ask(ClientRequest::get(&path))?;
+    let output = client.call_output(&call, false)?;
     match &args.output {
-        None => out::bytes(&reply.body),
-        Some(file) => {
-            std::fs::write(file, &reply.body).map_err(|error| CliError::file(file, &error))
-        }
+        None => out::bytes(&output),
+        Some(file) => std::fs::write(file, &output).map_err(|error| CliError::file(file, &error)),
     }
 }
 
@@ -188,11 +182,9 @@ pub fn logs(globals: &GlobalArgs, args: &LogsArgs) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
     let call = args.call.id(&client)?;
     if args.follow {
-        let path = format!("/v1/calls/{call}/logs?follow");
-        let ask = ClientRequest { within: MAX_DEADLINE + MARGIN, ..ClientRequest::get(&path) };
-        let opened = client.open(ask)?;
+        let log = client.follow_log(&call, MAX_DEADLINE + MARGIN)?;
         let mut waiting = Some(follow::waiting(&client, &call));
-        let end = follow::print(opened.body, |piece| {
+        let end = follow::print(log, |piece| {
             drop(waiting.take());
             out::are_read(piece)
         })?;
@@ -203,15 +195,12 @@ pub fn logs(globals: &GlobalArgs, args: &LogsArgs) -> Result<(), CliError> {
         }
         return Ok(());
     }
-    out::bytes(&client.ask(ClientRequest::get(&format!("/v1/calls/{call}/logs")))?.body)
+    out::bytes(&client.call_log(&call)?)
 }
 
 /// Cancels a call.
 pub fn cancel(globals: &GlobalArgs, args: &CancelArgs) -> Result<(), CliError> {
-    let path = format!("/v1/calls/{}", args.call);
-    let ask =
-        ClientRequest { method: "DELETE", path: &path, body: &[], within: ANSWER, headers: &[] };
-    let cancelled: CancelledView = ClusterClient::find(globals)?.json(ask)?;
+    let cancelled = ClusterClient::find(globals)?.cancel_call(&args.call.to_string())?;
     if globals.json {
         return out::json(&cancelled);
     }
@@ -227,10 +216,7 @@ pub fn cancel(globals: &GlobalArgs, args: &CancelArgs) -> Result<(), CliError> {
 
 /// Runs a call again that failed.
 pub fn retry(globals: &GlobalArgs, args: &RetryArgs) -> Result<(), CliError> {
-    let path = format!("/v1/calls/{}/retry", args.call);
-    let ask =
-        ClientRequest { method: "POST", path: &path, body: &[], within: ANSWER, headers: &[] };
-    let again: SubmittedView = ClusterClient::find(globals)?.json(ask)?;
+    let again = ClusterClient::find(globals)?.retry_call(args.call)?;
     match globals.json {
         true => out::json(&again),
         false => out::line(again.call),
@@ -241,13 +227,11 @@ pub fn retry(globals: &GlobalArgs, args: &RetryArgs) -> Result<(), CliError> {
 pub fn ps(globals: &GlobalArgs, args: &PsArgs) -> Result<(), CliError> {
     let continues_recorded = args.after.as_ref().is_some_and(|at| !at.starts_with(LIVE_CURSOR));
     let recorded = args.all || args.failed || args.function.is_some() || continues_recorded;
-    let mut filter = String::new();
-    if recorded {
-        filter += if args.failed { "&phase=failed" } else { "&phase=all" };
-    }
-    filter.extend(args.function.iter().map(|function| format!("&function={function}")));
+    let phase = if args.failed { "failed" } else { "all" };
+    let phases: &[&str] = if recorded { std::slice::from_ref(&phase) } else { &[] };
+    let query = CallQuery { phases, function: args.function.as_ref(), ..CallQuery::default() };
     let client = ClusterClient::find(globals)?;
-    let calls = pages(&client, &filter, args.after.clone(), args.limit as usize)?;
+    let calls = pages(&client, query, args.after.clone(), args.limit as usize)?;
     if globals.json {
         return out::json(&calls);
     }
@@ -262,16 +246,15 @@ pub fn ps(globals: &GlobalArgs, args: &PsArgs) -> Result<(), CliError> {
 /// Follows the pages of a listing until it ends or has `most` calls.
 fn pages(
     client: &ClusterClient,
-    filter: &str,
+    query: CallQuery<'_>,
     after: Option<String>,
     most: usize,
 ) -> Result<CallsView, CliError> {
     let mut all = CallsView { calls: Vec::new(), next: after };
     let mut seen = HashSet::new();
     loop {
-        let mut path = format!("/v1/calls?limit={}{filter}", most - all.calls.len());
-        path.extend(all.next.iter().map(|next| format!("&after={}", encode(next))));
-        let page: CallsView = client.json(ClientRequest::get(&path))?;
+        let (limit, after) = (Some(most - all.calls.len()), all.next.as_deref());
+        let page = client.calls(CallQuery { limit, after, ..query })?;
         // A call that starts between two pages is on both.
         all.calls.extend(page.calls.into_iter().filter(|call| seen.insert(call.call.clone())));
         all.next = page.next;

@@ -9,13 +9,13 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use super::authority;
-use super::client::{self, ClientRequest, ClusterClient};
+use super::client::ClusterClient;
 use super::cluster::interrupt::InterruptSignal;
 use super::exit::CliError;
 use super::progress::Progress;
 use super::table::{TextTable, or_dash, yes_no};
 use super::{GlobalArgs, out, secret};
-use crate::api::certs::{CertView, CertsView, RotatedView};
+use crate::api::certs::{CertView, CertsView};
 use crate::config::units::{UnitError, parse_duration};
 use crate::id::{ClusterId, NodeId};
 use crate::net::{CertificateAuthority, IdentityError};
@@ -138,21 +138,15 @@ pub fn run(globals: &GlobalArgs, args: &CertArgs) -> Result<(), CliError> {
             if globals.json { out::json(&view) } else { out::line(text) }
         }
         CertCommand::Rotate { authority, finish, timeout } => {
-            let flag = match (authority, finish) {
-                (true, _) => AUTHORITY,
-                (_, true) => "?finish",
-                _ => "",
-            };
-            rotate(globals, flag, *timeout)
+            rotate(globals, *authority, *finish, *timeout)
         }
         CertCommand::Ls => {
-            let view: CertsView =
-                ClusterClient::find(globals)?.json(ClientRequest::get("/v1/certs"))?;
+            let view = ClusterClient::find(globals)?.certs()?;
             if globals.json { out::json(&view) } else { out::line(listing(&view)) }
         }
         CertCommand::Ca => {
-            let reply = ClusterClient::find(globals)?.ask(ClientRequest::get("/v1/certs/ca"))?;
-            out::line(String::from_utf8_lossy(&reply.body).trim_end())
+            let pem = ClusterClient::find(globals)?.ca_certs()?;
+            out::line(String::from_utf8_lossy(&pem).trim_end())
         }
     }
 }
@@ -175,34 +169,29 @@ fn init(globals: &GlobalArgs, dir: &Path) -> Result<(), CliError> {
     if globals.json { out::json(&view) } else { out::line(text) }
 }
 
-/// Asks for a new authority.
-const AUTHORITY: &str = "?authority";
 /// How often the nodes are looked at while they follow.
 const LOOK: Duration = Duration::from_millis(200);
 
-fn rotate(globals: &GlobalArgs, flag: &str, timeout: Duration) -> Result<(), CliError> {
+fn rotate(
+    globals: &GlobalArgs,
+    new_ca: bool,
+    finish: bool,
+    timeout: Duration,
+) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
-    let path = format!("/v1/certs/rotate{flag}");
-    let ask = ClientRequest {
-        method: "POST",
-        path: &path,
-        body: &[],
-        within: client::ANSWER,
-        headers: &[],
-    };
-    let rotated: RotatedView = client.json(ask)?;
+    let rotated = client.rotate_certs(new_ca, finish)?;
     // At once: what this waits for may not come before it is interrupted.
     authority::keep_certificate(globals, &client)?;
     let until = Instant::now() + timeout;
     let interrupt = InterruptSignal::watch()?;
     let progress = Progress::step("replacing certificates");
     loop {
-        let view: CertsView = client.json(ClientRequest::get("/v1/certs"))?;
+        let view = client.certs()?;
         let behind = behind(&view, rotated.generation);
         if behind.is_empty() {
             let kept = authority::keep_all(globals, &client)?;
             let mut text = done_text(&view, rotated.generation);
-            if flag == AUTHORITY {
+            if new_ca {
                 text +=
                     &format!("\nopen join tokens are void now\n{}", super::hint::pasteable(&kept));
             }

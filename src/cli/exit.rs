@@ -44,6 +44,9 @@ Examples:
   faasm invoke alice/hello --input world
   faasm cluster down";
 
+/// The result of an operation of the command line.
+pub type CliResult<T> = Result<T, CliError>;
+
 /// Why a command failed: what was wrong and what to do.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CliError {

@@ -4,7 +4,7 @@ use std::io::Read;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use super::client::{ClientRequest, ClusterClient, MARGIN};
+use super::client::{ClusterClient, MARGIN};
 use super::exit::CliError;
 use super::progress::Progress;
 use crate::api::calls::CallView;
@@ -58,10 +58,9 @@ pub fn print(
 
 /// Shows the phase of a call, and what a job waits for.
 pub fn waiting(client: &ClusterClient, call: &str) -> Progress {
-    let client = client.clone();
-    let path = format!("/v1/calls/{call}");
+    let (client, call) = (client.clone(), call.to_owned());
     Progress::watched(format!("call {call}"), move || {
-        let record: CallView = client.json(ClientRequest::get(&path)).ok()?;
+        let record = client.call(&call).ok()?;
         let detail =
             record.job.map(|job| job.note).or(record.node.map(|node| format!("on {node}")));
         Some(format!("call {}: {} {}", record.call, record.phase, detail.unwrap_or_default()))
@@ -70,6 +69,5 @@ pub fn waiting(client: &ClusterClient, call: &str) -> Progress {
 
 /// The record of a call whose prints have ended.
 pub fn ended(client: &ClusterClient, call: &str) -> Result<CallView, CliError> {
-    let path = format!("/v1/calls/{call}?wait={}ms", WAIT_STEP.as_millis());
-    client.json(ClientRequest { within: WAIT_STEP + MARGIN, ..ClientRequest::get(&path) })
+    client.await_call(call, WAIT_STEP, WAIT_STEP + MARGIN)
 }

@@ -2,11 +2,11 @@
 
 use clap::Args;
 
-use super::client::{ANSWER, ClientRequest, ClusterClient};
+use super::client::ClusterClient;
 use super::exit::{CliError, ExitCodes};
 use super::table::{TextTable, size};
 use super::{GlobalArgs, out};
-use crate::api::calls::{DeletedView, FunctionsView};
+use crate::api::calls::FunctionsView;
 use crate::config::units::{format_millis, format_size};
 use crate::id::{FunctionKey, Name};
 
@@ -33,15 +33,9 @@ pub struct DeleteArgs {
 
 /// Lists functions.
 pub fn list(globals: &GlobalArgs, args: &FunctionsArgs) -> Result<(), CliError> {
-    let path = match &args.user {
-        None => "/v1/functions".to_owned(),
-        Some(user) => {
-            let user = Name::new(user)
-                .map_err(|error| CliError::new(super::ExitCodes::Usage, error.to_string()))?;
-            format!("/v1/functions?user={user}")
-        }
-    };
-    let functions: FunctionsView = ClusterClient::find(globals)?.json(ClientRequest::get(&path))?;
+    let user = args.user.as_deref().map(Name::new).transpose();
+    let user = user.map_err(|error| CliError::new(ExitCodes::Usage, error.to_string()))?;
+    let functions = ClusterClient::find(globals)?.functions(user.as_ref())?;
     match globals.json {
         true => out::json(&functions),
         false => out::line(table(&functions)),
@@ -50,10 +44,7 @@ pub fn list(globals: &GlobalArgs, args: &FunctionsArgs) -> Result<(), CliError> 
 
 /// Removes a function.
 pub fn delete(globals: &GlobalArgs, args: &DeleteArgs) -> Result<(), CliError> {
-    let path = format!("/v1/functions/{}", args.function);
-    let ask =
-        ClientRequest { method: "DELETE", path: &path, body: &[], within: ANSWER, headers: &[] };
-    let deleted: DeletedView = ClusterClient::find(globals)?.json(ask)?;
+    let deleted = ClusterClient::find(globals)?.delete_function(&args.function)?;
     match globals.json {
         true => out::json(&deleted),
         false => out::line(format!("deleted {}", deleted.deleted)),

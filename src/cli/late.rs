@@ -8,10 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use super::client::{ANSWER, ClientRequest, ClusterClient, MARGIN};
+use super::client::ClusterClient;
 use super::exit::CliError;
 use super::out;
-use crate::api::files::WantedView;
 use crate::id::BlobHash;
 use crate::wire::bundle::LateFile;
 use crate::wire::late::{LatePacks, LatePart, PART, SHORT, pack_of};
@@ -140,9 +139,7 @@ struct LateSender {
 
 impl LateSender {
     fn step(&mut self) -> Result<(), CliError> {
-        let path = format!("/v1/calls/{}/wanted?wait={}ms", self.call, WAIT.as_millis());
-        let ask = ClientRequest { within: WAIT + MARGIN, ..ClientRequest::get(&path) };
-        let WantedView { wanted } = self.client.json(ask)?;
+        let wanted = self.client.wanted_parts(&self.call, WAIT)?.wanted;
         let wanted: Vec<LatePart> = wanted.iter().filter_map(|part| part.parse().ok()).collect();
         let mut parts = wanted.clone();
         for part in wanted {
@@ -185,21 +182,17 @@ impl LateSender {
     /// Sends a part, unless the cluster has it; whether it had.
     fn send(&self, part: LatePart) -> Result<bool, CliError> {
         let bytes = self.files.read(part)?;
-        let path = format!("/v1/calls/{}/wanted/{part}", self.call);
-        let ask = |method, path: &str, body: &[u8]| {
-            let ask = ClientRequest { method, path, body, within: ANSWER, headers: &[] };
-            self.client.json::<WantedView>(ask)
-        };
+        let put = |keep| self.client.put_part(&self.call, part, &bytes, keep).map(|_| false);
         if bytes.len() < OFFERED || !self.offers.load(Ordering::Relaxed) {
-            return ask("PUT", &path, &bytes).map(|_| false);
+            return put(false);
         }
-        match ask("POST", &format!("{path}?hash={}", BlobHash::of(&bytes)), &[]) {
+        match self.client.offer_part(&self.call, part, BlobHash::of(&bytes)) {
             Ok(missing) if missing.wanted.is_empty() => return Ok(true),
             Ok(_) => {}
             // An older node does not know the question.
             Err(_) => self.offers.store(false, Ordering::Relaxed),
         }
-        ask("PUT", &format!("{path}?keep"), &bytes).map(|_| false)
+        put(true)
     }
 }
 

@@ -2,12 +2,10 @@
 
 use std::path::Path;
 
-use super::client::{ClientRequest, ClusterClient};
+use super::client::ClusterClient;
 use super::exit::CliError;
-use super::transfer::{self, BodySource, TransferRequest};
-use super::{bundle, live, out};
+use super::{bundle, out, transfer};
 use crate::api::calls::CallView;
-use crate::api::files::JobFilesView;
 use crate::wire::bundle::MAGIC;
 use crate::wire::jobs;
 
@@ -33,15 +31,12 @@ pub fn bring(
     call: &str,
     (from, to): (&Path, &Path),
 ) -> Result<(), CliError> {
-    let (method, url) = ("GET", live::url(call, from));
-    let ask = TransferRequest { method, path: &url, headers: &[], source: BodySource::Nothing };
-    transfer::save(client.transfer(&ask)?, Some(to))
+    transfer::save(client.download_job_file(call, from)?, Some(to))
 }
 
 /// Puts what the ranks of a job wrote into a folder.
 pub fn save(client: &ClusterClient, call: &str, folder: &Path) -> Result<(), CliError> {
-    let path = format!("/v1/calls/{call}/output?failed");
-    let output = client.ask(ClientRequest::get(&path))?.body;
+    let output = client.call_output(call, true)?;
     let here = std::env::current_dir().unwrap_or_default();
     let count = if output.starts_with(MAGIC) {
         // The ranks worked in the folder in which the job was started, or in the root.
@@ -51,8 +46,7 @@ pub fn save(client: &ClusterClient, call: &str, folder: &Path) -> Result<(), Cli
         };
         bundle::save(output, folder, &fetch)?
     } else {
-        let path = format!("/v1/calls/{call}/files");
-        let written: JobFilesView = client.json(ClientRequest::get(&path))?;
+        let written = client.job_files(call, None)?;
         for file in &written.files {
             let from = Path::new(&file.path);
             let name = from.strip_prefix(&here).or_else(|_| from.strip_prefix("/"));

@@ -11,12 +11,10 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use super::client::{ANSWER, ClientRequest, ClusterClient};
+use super::client::ClusterClient;
 use super::exit::CliError;
 use super::folder::{FileStamp, Folder, stamp};
 use super::stopped::Stopped;
-use crate::api::files::JobFilesView;
-use crate::api::query::encode;
 
 /// Between two looks; and how many times as long as a look takes.
 const STEP: Duration = Duration::from_millis(400);
@@ -85,15 +83,14 @@ struct LiveState {
 
 impl LiveState {
     fn step(&mut self) -> Result<(), CliError> {
-        let path = format!("/v1/calls/{}/files?since={}", self.call, self.since);
-        let written: JobFilesView = self.client.json(ClientRequest::get(&path))?;
+        let written = self.client.job_files(&self.call, Some(self.since))?;
         let mut both = HashSet::new();
         for file in written.files.iter().filter(|file| file.size <= MOST) {
-            let (path, url) = (Path::new(&file.path), self.url(Path::new(&file.path)));
+            let path = Path::new(&file.path);
             if !self.folder.lock().takes(path) {
                 continue;
             }
-            let content = self.client.ask(ClientRequest::get(&url))?.body;
+            let content = self.client.read_job_file(&self.call, path)?;
             if self.signal.code().is_some() {
                 return Ok(());
             }
@@ -120,15 +117,7 @@ impl LiveState {
             changed.map(|(path, _)| path.clone()).filter(|path| !both.contains(path)).collect();
         for path in changed {
             let Ok(content) = fs::read(&path) else { continue };
-            let url = format!("{}?parents", self.url(&path));
-            let (method, body) = ("PUT", content.as_slice());
-            self.client.ask(ClientRequest {
-                method,
-                path: &url,
-                body,
-                within: ANSWER,
-                headers: &[],
-            })?;
+            self.client.put_job_file(&self.call, &path, &content)?;
             self.folder.lock().gave(&path, &content);
         }
         let gone: Vec<PathBuf> = self
@@ -138,32 +127,12 @@ impl LiveState {
             .cloned()
             .collect();
         for path in gone {
-            let url = self.url(&path);
-            let ask = ClientRequest {
-                method: "DELETE",
-                path: &url,
-                body: &[],
-                within: ANSWER,
-                headers: &[],
-            };
             // The ranks may not have it, or have removed it too.
-            let _gone = self.client.ask(ask);
+            let _gone = self.client.delete_job_file(&self.call, &path);
         }
         self.seen = now;
         Ok(())
     }
-
-    fn url(&self, path: &Path) -> String {
-        url(&self.call, path)
-    }
-}
-
-/// The address of a file of a job.
-pub fn url(call: &str, path: &Path) -> String {
-    let parts = path.to_string_lossy();
-    let parts =
-        parts.split('/').filter(|part| !part.is_empty()).map(|part| format!("/{}", encode(part)));
-    format!("/v1/calls/{call}/files{}", parts.collect::<String>())
 }
 
 /// The files of a folder that may go to a job which runs, as they are now.
@@ -194,12 +163,6 @@ fn scan(home: &Path) -> HashMap<PathBuf, FileStamp> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn addresses_name_whole_paths() {
-        let path = Path::new("/home/u/a b/x?.txt");
-        assert_eq!(url("77", path), "/v1/calls/77/files/home/u/a%20b/x%3F.txt");
-    }
 
     #[test]
     fn what_is_hidden_or_long_is_not_looked_at() {

@@ -52,7 +52,6 @@ mod top;
 mod transfer;
 mod upload;
 mod user;
-mod whose;
 
 use std::ffi::OsString;
 use std::path::PathBuf;

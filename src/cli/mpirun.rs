@@ -9,7 +9,7 @@ use clap::Args;
 use parking_lot::Mutex;
 
 use super::bundle::GivenPaths;
-use super::client::{ClientRequest, ClusterClient, MARGIN};
+use super::client::{CallStream, ClusterClient, MpiOptions};
 use super::exit::{CliError, ExitCodes};
 use super::folder::Folder;
 use super::follow::{self, PrintEnd};
@@ -22,10 +22,8 @@ use super::stopped::{self, Stopped};
 use super::upload::flags::thread_count;
 use super::{GlobalArgs, bundle, late, left, out, program};
 use crate::api::calls::{CallView, ErrorView};
-use crate::api::query::encode;
 use crate::calls::MAX_DEADLINE;
-use crate::id::FunctionKey;
-use crate::jobs::{HostSpec, RankMapping};
+use crate::jobs::RankMapping;
 use crate::wire::function::FunctionSettings;
 
 /// Arguments of `faasm mpirun`.
@@ -170,17 +168,17 @@ pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> Result<u8, CliError> {
     let packing = Progress::step("collecting the files of the job");
     let input = bundle::input(&args.variables(), (&paths, &mut folder), stdin.begun)?;
     drop(packing);
-    let path = path(&function, (args, &hosts), (given, stdin.rest.is_some()));
-    let within = args.limit() + MARGIN;
-    let opened = client.open(ClientRequest {
-        method: "POST",
-        path: &path,
-        body: &input.bytes,
-        within,
-        headers: &[],
-    })?;
+    let options = MpiOptions {
+        ranks: args.ranks,
+        map_by: args.map_by,
+        hosts: &hosts,
+        tag_output: args.tag_output,
+        has_more_stdin: stdin.rest.is_some(),
+        timeout: args.limit(),
+        args: given,
+    };
+    let CallStream { call, body } = client.start_job(&function, &options, &input.bytes)?;
     drop(input.bytes);
-    let call = opened.call()?;
     let stopped = Stopped::watch(client.clone(), call.clone())?;
     if let Some(rest) = stdin.rest {
         rest.follow(client.clone(), call.clone());
@@ -192,7 +190,7 @@ pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> Result<u8, CliError> {
         .then(|| LiveFolder::follow(client.clone(), call.clone(), folder.clone(), stopped.clone()));
     let mut waiting = Some(follow::waiting(&client, &call));
     // What cannot be printed is no reason to lose files.
-    let printed = follow::print(opened.body, |piece| {
+    let printed = follow::print(body, |piece| {
         drop(waiting.take());
         out::are_read(piece)
     });
@@ -254,45 +252,18 @@ fn take(
         let left_nothing = args.save.is_none() && record.result.is_some();
         return if left_nothing { home.take(Vec::new(), &bring) } else { Ok(()) };
     }
-    let even = if record.result.is_none() { "?failed" } else { "" };
-    let path = format!("/v1/calls/{}/output{even}", record.call);
-    let output = client.ask(ClientRequest::get(&path)).map_err(|error| CliError {
-        message: format!("the files that the ranks wrote are lost: {error}"),
-        ..error
+    let output = client.call_output(&record.call, record.result.is_none()).map_err(|error| {
+        CliError { message: format!("the files that the ranks wrote are lost: {error}"), ..error }
     })?;
     if let Some(folder) = &args.save {
         let fetch = |name: &str, to: &Path| bring(&home.whole(name), to);
-        let count = bundle::save(output.body, folder, &fetch)?;
+        let count = bundle::save(output, folder, &fetch)?;
         if count > 0 {
             out::note(format_args!("faasm: {count} files in {}", folder.display()));
         }
         return Ok(());
     }
-    home.take(output.body, &bring)
-}
-
-/// What is asked for: with these arguments, and perhaps a stdin of which more comes.
-fn path(
-    function: &FunctionKey,
-    (args, hosts): (&MpirunArgs, &[HostSpec]),
-    (given, more): (&[String], bool),
-) -> String {
-    let mut query = format!("mpi={}&stream", args.ranks);
-    if let Some(map_by) = args.map_by {
-        query.push_str(&format!("&map_by={map_by}"));
-    }
-    if !hosts.is_empty() {
-        let hosts: Vec<_> = hosts.iter().map(HostSpec::to_string).collect();
-        query.push_str(&format!("&hosts={}", hosts.join(",")));
-    }
-    for (is_on, switch) in [(args.tag_output, "&tag_output"), (more, "&stdin")] {
-        query.push_str(if is_on { switch } else { "" });
-    }
-    query.push_str(&format!("&timeout={}ms", args.limit().as_millis()));
-    for arg in given {
-        query.push_str(&format!("&arg={}", encode(arg)));
-    }
-    format!("/v1/functions/{function}/invoke?{query}")
+    home.take(output, &bring)
 }
 
 #[cfg(test)]
@@ -312,39 +283,15 @@ mod tests {
     }
 
     #[test]
-    fn all_that_is_named_is_in_the_path() {
-        let line = [
-            "-n",
-            "8",
-            "--map-by",
-            "node",
-            "--hosts",
-            "n1,n2:4",
-            "--tag-output",
-            "--timeout",
-            "5s",
-            "a/b",
-            "--",
-            "-x",
-            "a b",
-        ];
-        let expected = "/v1/functions/a/b/invoke?mpi=8&stream&map_by=node&hosts=n1,n2:4\
-                        &tag_output&timeout=5000ms&arg=-x&arg=a%20b";
-        let key = FunctionKey::new("a", "b").unwrap();
-        let path_of = |line: &[&str]| {
-            let args = parse(line).unwrap();
-            let hosts = hosts::hosts(&args.hosts, None).unwrap();
-            path(&key, (&args, &hosts), (args.program().unwrap().1, false))
-        };
-        assert_eq!(path_of(&line), expected);
-        let plain = "/v1/functions/a/b/invoke?mpi=2&stream&timeout=86400000ms&arg=-s&arg=30";
+    fn what_follows_the_program_is_passed_to_it() {
+        let given = |line: &[&str]| parse(line).unwrap().program().unwrap().1.join(" ");
         let set = parse(&["-c", "2", "-x", "A=1", "-x", "B", "a/b", "-x", "c"]).unwrap();
+        assert_eq!(set.limit(), MAX_DEADLINE);
         assert_eq!((set.ranks, set.environment), (2, vec!["A=1".to_owned(), "B".to_owned()]));
-        assert_eq!(path_of(&["--np", "2", "./b", "-s", "30"]), plain);
-        // What comes after the program is its own.
-        let own = "/v1/functions/a/b/invoke?mpi=2&stream&timeout=86400000ms&arg=-n&arg=9&arg=--&arg=--help";
-        assert_eq!(path_of(&["-n", "2", "a/b", "--", "-n", "9", "--", "--help"]), own);
-        assert_eq!(path_of(&["-n", "2", "--", "a/b", "--", "-n", "9", "--", "--help"]), own);
+        assert_eq!(given(&["--np", "2", "./b", "-s", "30"]), "-s 30");
+        let own = "-n 9 -- --help";
+        assert_eq!(given(&["-n", "2", "a/b", "--", "-n", "9", "--", "--help"]), own);
+        assert_eq!(given(&["-n", "2", "--", "a/b", "--", "-n", "9", "--", "--help"]), own);
     }
 
     #[test]

@@ -4,11 +4,10 @@
 use std::path::Path;
 use std::str::FromStr;
 
-use super::client::{ClientRequest, ClusterClient};
+use super::client::ClusterClient;
 use super::exit::{CliError, ExitCodes};
 use super::upload::request::{UploadRequest, read_module};
-use crate::api::calls::{FunctionView, FunctionsView};
-use crate::api::users::WhoamiView;
+use crate::api::calls::FunctionView;
 use crate::id::{BlobHash, FunctionKey, MAX_NAME_LEN};
 
 /// Refuses what can only be meant as a file and is not one, before any cluster is asked.
@@ -28,11 +27,9 @@ pub fn function(client: &ClusterClient, program: &str) -> Result<FunctionKey, Cl
     let key = FunctionKey::from_str(program).map_err(|_| missing(program))?;
     // `build/solver` has the form of both.
     if program.ends_with(".wasm") || path.parent().is_some_and(Path::is_dir) {
-        client.ask(ClientRequest::get(&format!("/v1/functions/{key}"))).map_err(|error| {
-            CliError {
-                message: format!("{}, and as a function: {error}", missing(program)),
-                ..error
-            }
+        client.function(&key).map_err(|error| CliError {
+            message: format!("{}, and as a function: {error}", missing(program)),
+            ..error
         })?;
     }
     Ok(key)
@@ -55,11 +52,9 @@ fn missing(program: &str) -> CliError {
 
 fn register(client: &ClusterClient, path: &Path) -> Result<FunctionKey, CliError> {
     let module = read_module(path).map_err(|error| CliError::local(error.message))?;
-    let user: WhoamiView = client.json(ClientRequest::get("/v1/whoami"))?;
-    let key = FunctionKey::new(&user.user, &name_of(path));
+    let key = FunctionKey::new(&client.whoami()?.user, &name_of(path));
     let key = key.map_err(|error| CliError::local(error.to_string()))?;
-    let known: FunctionsView =
-        client.json(ClientRequest::get(&format!("/v1/functions?user={}", key.user)))?;
+    let known = client.functions(Some(&key.user))?;
     let hash = BlobHash::of(&module).to_string();
     let is_it =
         |function: &FunctionView| function.function == key.to_string() && function.hash == hash;

@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use super::client::{ANSWER, ClientRequest, ClusterClient};
+use super::client::{ClusterClient, NewSchedule};
 use super::exit::{CliError, ExitCodes};
 use super::invoke::timeout;
 use super::table::{TextTable, micros};
 use super::{GlobalArgs, input, out};
-use crate::api::calls::{DeletedView, ScheduleView, SchedulesView};
-use crate::api::query::encode;
+use crate::api::calls::{ScheduleView, SchedulesView};
 use crate::clock::now_us;
 use crate::id::{FunctionKey, Name};
 
@@ -104,22 +103,9 @@ pub fn run(globals: &GlobalArgs, args: ScheduleArgs) -> Result<(), CliError> {
 
 fn add(globals: &GlobalArgs, args: &AddArgs) -> Result<(), CliError> {
     let input = input::named(args.input.as_deref(), args.input_file.as_deref())?;
-    let function = &args.function;
-    let mut path = format!(
-        "/v1/schedules/{}/{}?cron={}&zone={}&function={}",
-        function.user,
-        args.name,
-        encode(&args.cron),
-        encode(&args.zone),
-        function.name
-    );
-    if let Some(timeout) = args.timeout {
-        path += &format!("&timeout={}ms", timeout.as_millis());
-    }
-    args.args.iter().for_each(|arg| path += &format!("&arg={}", encode(arg)));
-    let (method, within) = ("PUT", ANSWER);
-    let ask = ClientRequest { method, path: &path, body: &input, within, headers: &[] };
-    let added: ScheduleView = ClusterClient::find(globals)?.json(ask)?;
+    let AddArgs { name, cron, zone, function, timeout, args, .. } = args;
+    let schedule = NewSchedule { name, cron, zone, function, timeout: *timeout, args };
+    let added = ClusterClient::find(globals)?.put_schedule(&schedule, &input)?;
     match globals.json {
         true => out::json(&added),
         false => out::line(describe(&added)),
@@ -143,10 +129,7 @@ fn list(globals: &GlobalArgs, args: &LsArgs) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
     let mut found = SchedulesView { schedules: Vec::new(), next: None };
     loop {
-        let user = args.user.iter().map(|user| format!("user={user}"));
-        let after = found.next.iter().map(|next| format!("after={}", encode(next)));
-        let path = format!("/v1/schedules?{}", user.chain(after).collect::<Vec<_>>().join("&"));
-        let page: SchedulesView = client.json(ClientRequest::get(&path))?;
+        let page = client.schedules(args.user.as_ref(), found.next.as_deref())?;
         found.schedules.extend(page.schedules);
         found.next = page.next;
         if found.next.is_none() {
@@ -171,10 +154,7 @@ fn list(globals: &GlobalArgs, args: &LsArgs) -> Result<(), CliError> {
 }
 
 fn remove(globals: &GlobalArgs, args: &RmArgs) -> Result<(), CliError> {
-    let path = format!("/v1/schedules/{}", args.schedule);
-    let (method, body, within) = ("DELETE", &[][..], ANSWER);
-    let ask = ClientRequest { method, path: &path, body, within, headers: &[] };
-    let deleted: DeletedView = ClusterClient::find(globals)?.json(ask)?;
+    let deleted = ClusterClient::find(globals)?.delete_schedule(&args.schedule)?;
     match globals.json {
         true => out::json(&deleted),
         false => out::line(format!("deleted {}", deleted.deleted)),

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use super::client::{ANSWER, ClientRequest, ClusterClient};
+use super::client::{ANSWER, ClusterClient};
 use super::exit::CliError;
 use super::{input, out};
-use crate::api::calls::{CallView, StdinView};
 use crate::blobs::MAX_BLOB;
 use crate::wire::calls::INLINE_MAX;
 
@@ -79,16 +78,7 @@ impl LaterInput {
             let mut left = &piece.map_err(input::stdin_failed)?[..];
             let last = left.is_empty();
             loop {
-                let end = if last { "&end" } else { "" };
-                let path = format!("/v1/calls/{call}/stdin?at={at}{end}");
-                let ask = ClientRequest {
-                    method: "PUT",
-                    path: &path,
-                    body: left,
-                    within: ANSWER,
-                    headers: &[],
-                };
-                let taken: StdinView = client.json(ask)?;
+                let taken = client.send_stdin(call, at, left, last)?;
                 let new = usize::try_from(taken.at.saturating_sub(at)).unwrap_or(usize::MAX);
                 left = left.get(new..).unwrap_or_default();
                 at = taken.at;
@@ -103,7 +93,7 @@ impl LaterInput {
 }
 
 fn has_ended(client: &ClusterClient, call: &str) -> bool {
-    let record = client.json::<CallView>(ClientRequest::get(&format!("/v1/calls/{call}?wait=1s")));
+    let record = client.await_call(call, Duration::from_secs(1), ANSWER);
     record.is_ok_and(|record| record.result.is_some() || record.error.is_some())
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicI32, Ordering};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::client::{ANSWER, ClientRequest, ClusterClient};
+use super::client::ClusterClient;
 use super::exit::CliError;
 use super::out;
 
@@ -57,10 +57,7 @@ impl Stopped {
 
 /// Ends a call.
 pub fn cancel(client: &ClusterClient, call: &str) {
-    let path = format!("/v1/calls/{call}");
-    let ask =
-        ClientRequest { method: "DELETE", path: &path, body: &[], within: ANSWER, headers: &[] };
-    if let Err(error) = client.ask(ask) {
+    if let Err(error) = client.cancel_call(call) {
         out::note(format_args!("faasm: error: the job cannot be cancelled: {error}"));
     }
 }

@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use super::client::{ANSWER, ClientRequest, ClusterClient};
+use super::client::{ClusterClient, UserOptions};
 use super::exit::CliError;
 use super::table::{TextTable, size};
 use super::{GlobalArgs, out};
 use crate::api::calls::DeletedView;
-use crate::api::query::encode;
-use crate::api::users::{NewTokenView, UserView, UsersView, WhoamiView};
+use crate::api::users::{NewTokenView, UserView, WhoamiView};
 use crate::clock::now_ms;
 use crate::config::units::{parse_duration, parse_size};
 use crate::id::Name;
@@ -121,56 +120,36 @@ struct TokenArgs {
 pub fn run(globals: &GlobalArgs, args: UserArgs) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
     match args.command {
-        UserCliCommand::Add(args) => {
-            let path = format!("/v1/users/{}?{}", args.name, limits(&args));
-            made(globals, client.json(ask("PUT", &path))?)
-        }
+        UserCliCommand::Add(args) => made(globals, client.add_user(&args.name, &limits(&args))?),
         UserCliCommand::Set(args) => {
-            let path = format!("/v1/users/{}?{}", args.name, limits(&args));
-            let user: UserView = client.json(ask("PATCH", &path))?;
+            let user = client.update_user(&args.name, &limits(&args))?;
             if globals.json { out::json(&user) } else { out::line(table(&[user])) }
         }
-        UserCliCommand::Rm { name } => {
-            deleted(globals, &client, &format!("/v1/users/{name}"), "removed user")
-        }
+        UserCliCommand::Rm { name } => deleted(globals, client.remove_user(&name)?, "removed user"),
         UserCliCommand::Token(args) => token(globals, &client, &args),
         UserCliCommand::Ls => {
-            let users: UsersView = client.json(ClientRequest::get("/v1/users"))?;
+            let users = client.users()?;
             if globals.json { out::json(&users) } else { out::line(listing(&users.users)) }
         }
         UserCliCommand::Whoami => {
-            let me: WhoamiView = client.json(ClientRequest::get("/v1/whoami"))?;
+            let me = client.whoami()?;
             if globals.json { out::json(&me) } else { out::line(whoami(&me)) }
         }
     }
 }
 
-fn ask<'a>(method: &'a str, path: &'a str) -> ClientRequest<'a> {
-    ClientRequest { method, path, body: &[], within: ANSWER, headers: &[] }
-}
-
 fn token(globals: &GlobalArgs, client: &ClusterClient, args: &TokenArgs) -> Result<(), CliError> {
-    let path = format!("/v1/users/{}/tokens", args.name);
     if let Some(id) = &args.revoke {
-        return deleted(globals, client, &format!("{path}/{}", encode(id)), "revoked token");
+        return deleted(globals, client.revoke_token(&args.name, id)?, "revoked token");
     }
     if args.all {
-        return deleted(globals, client, &path, "revoked");
+        return deleted(globals, client.revoke_all_tokens(&args.name)?, "revoked");
     }
-    let mut query = format!("label={}", encode(args.label.as_deref().unwrap_or_default()));
-    if let Some(expires) = args.expires {
-        query.push_str(&format!("&expires={}ms", expires.as_millis()));
-    }
-    made(globals, client.json(ask("POST", &format!("{path}?{query}")))?)
+    let label = args.label.as_deref().unwrap_or_default();
+    made(globals, client.create_token(&args.name, label, args.expires)?)
 }
 
-fn deleted(
-    globals: &GlobalArgs,
-    client: &ClusterClient,
-    path: &str,
-    done: &str,
-) -> Result<(), CliError> {
-    let view: DeletedView = client.json(ask("DELETE", path))?;
+fn deleted(globals: &GlobalArgs, view: DeletedView, done: &str) -> Result<(), CliError> {
     if globals.json { out::json(&view) } else { out::line(format!("{done}: {}", view.deleted)) }
 }
 
@@ -187,23 +166,9 @@ fn made(globals: &GlobalArgs, made: NewTokenView) -> Result<(), CliError> {
     out::line(made.token)
 }
 
-/// What was given, as a query.
-fn limits(args: &PutArgs) -> String {
-    let mut query = Vec::new();
-    args.role.iter().for_each(|role| query.push(format!("role={role}")));
-    let counts = [
-        ("functions", args.functions.map(u64::from)),
-        ("bytes", args.bytes),
-        ("running", args.running.map(u64::from)),
-        ("requests", args.requests.map(u64::from)),
-    ];
-    for (name, count) in counts {
-        count.iter().for_each(|count| query.push(format!("{name}={count}")));
-    }
-    if !args.network.is_empty() {
-        query.push(format!("net={}", encode(&args.network.join(","))));
-    }
-    query.join("&")
+fn limits(args: &PutArgs) -> UserOptions<'_> {
+    let PutArgs { role, functions, bytes, running, requests, .. } = *args;
+    UserOptions { role, functions, bytes, running, requests, network: &args.network }
 }
 
 fn quotas(quotas: &UserQuotas) -> [String; 4] {
@@ -303,20 +268,5 @@ mod tests {
         for (expires, text) in cases {
             assert_eq!(ends(expires, 10), text);
         }
-    }
-
-    #[test]
-    fn what_is_given_becomes_the_query() {
-        let args = PutArgs {
-            name: Name::new("alice").unwrap(),
-            role: Some(UserRole::Admin),
-            functions: None,
-            bytes: Some(1024),
-            running: Some(0),
-            requests: None,
-            network: vec!["*:443".into(), "a.org:80".into()],
-        };
-        let expected = "role=admin&bytes=1024&running=0&net=%2A%3A443%2Ca.org%3A80";
-        assert_eq!(limits(&args), expected);
     }
 }

@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::layout::ClusterDirectory;
 use super::process::StartedProcess;
 use crate::api::calls::ReadyView;
-use crate::cli::client::{ClientRequest, ClusterClient};
+use crate::cli::client::ClusterClient;
 use crate::cli::credentials::ClientCredentials;
 use crate::cli::exit::{CliError, ExitCodes};
 use crate::cli::table::{TextTable, or_dash, yes_no};
@@ -132,11 +132,7 @@ fn probe(
     let client = ClusterClient::of_url(&base, ClientCredentials { token: None, ..known }).ok()?;
     let client = client.only_of(config.cluster_id());
     client.check_whose(&base, PROBE).ok()?;
-    // 200 and 503 have the same body.
-    let (_, reply) = client
-        .send(&base, ClientRequest { within: PROBE, ..ClientRequest::get("/readyz") })
-        .ok()?;
-    reply.json().ok()
+    client.readiness(&base, PROBE)
 }
 
 fn table(nodes: &[LocalNodeStatus]) -> TextTable {

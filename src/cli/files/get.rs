@@ -9,12 +9,11 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 
-use super::names::FileName;
-use super::{folder, print, usage};
-use crate::cli::client::ClusterClient;
+use super::{folder, print};
+use crate::cli::client::{ClusterClient, FileName};
 use crate::cli::exit::{CliError, ExitCodes};
 use crate::cli::progress::FilesProgress;
-use crate::cli::transfer::{BodySource, SiblingFile, TransferRequest, save};
+use crate::cli::transfer::{SiblingFile, save};
 use crate::wire::tar::{TarKind, TarMember, TarPiece, TarReader, relative};
 
 /// Bytes that are read at once.
@@ -35,12 +34,10 @@ pub fn get(
     let into = to.as_os_str().as_encoded_bytes().ends_with(b"/") || to.file_name().is_none();
     if to.metadata().is_ok_and(|there| !there.is_file() && !there.is_dir()) {
         // A device or a pipe is written as it is.
-        let url = path.url();
-        return save(client.transfer(&read(&url))?, Some(&to));
+        return save(client.download_file(path)?, Some(&to));
     }
-    let total = usage(client, path)?;
-    let url = format!("{}?pack", path.url());
-    let mut body = client.transfer(&read(&url))?.into_body().into_reader();
+    let total = client.file_usage(path)?;
+    let mut body = client.download_archive(path)?.into_body().into_reader();
     let mut here = LocalFolder::new(if into { to.join(&own) } else { to.clone() });
     let progress = FilesProgress::of(total.files, total.bytes);
     let (mut reader, mut buffer) = (TarReader::default(), vec![0; READ]);
@@ -94,10 +91,6 @@ pub fn get(
 /// The archive contains something that no node sends.
 fn unexpected(what: &str) -> CliError {
     CliError::new(ExitCodes::Unreachable, format!("the node sent an archive that contains {what}"))
-}
-
-fn read(path: &str) -> TransferRequest<'_> {
-    TransferRequest { method: "GET", path, headers: &[], source: BodySource::Nothing }
 }
 
 /// A folder of this machine that is filled.

@@ -2,28 +2,18 @@
 
 mod get;
 mod local;
-mod names;
 mod put;
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use self::names::FileName;
-use super::client::{ANSWER, ClientRequest, ClusterClient};
+use super::client::{ClusterClient, FileName};
 use super::exit::{CliError, ExitCodes};
 use super::table::{TextTable, size};
-use super::transfer::{BodySource, TransferRequest, save};
+use super::transfer::save;
 use super::{GlobalArgs, hint, out};
-use crate::api::calls::DeletedView;
-use crate::api::files::{FileView, FilesView, UsageView};
-use crate::api::query::encode;
-
-/// Names of a folder that are asked for at once.
-const PAGE: usize = 10_000;
-/// Longest time for a change that may be of many files.
-const LONG: Duration = Duration::from_secs(3600);
+use crate::api::files::{FileView, FilesView};
 
 /// Arguments of `faasm files`.
 #[derive(Debug, Args)]
@@ -186,30 +176,27 @@ pub fn run(globals: &GlobalArgs, args: FilesArgs) -> Result<(), CliError> {
             }
         }
         FilesCliCommand::Rm { paths, recursive, force } => {
-            let query = if recursive { "?recursive" } else { "" };
             let gone = |error: &CliError| force && is(error, "FAASM_ENOENT");
             for path in paths {
-                let removed: Result<DeletedView, _> =
-                    change(&client, "DELETE", &format!("{}{query}", path.url()));
-                match removed {
+                match client.delete_file(&path, recursive) {
                     Err(error) if gone(&error) => {}
                     removed => drop(removed?),
                 }
             }
             Ok(())
         }
-        FilesCliCommand::Mv { paths } => moved(&client, &paths, "rename"),
+        FilesCliCommand::Mv { paths } => moved(&client, &paths, ClusterClient::rename_file),
         FilesCliCommand::Cp { paths, recursive } => {
             let from = paths.split_last().map_or(&[][..], |(_, from)| from);
             for path in from.iter().filter(|_| !recursive) {
-                if about(&client, path)?.is_folder() {
+                if client.file_info(path)?.is_folder() {
                     return Err(folder(path));
                 }
             }
-            moved(&client, &paths, "copy")
+            moved(&client, &paths, ClusterClient::copy_file)
         }
         FilesCliCommand::Stat { path } => {
-            let about = about(&client, &path)?;
+            let about = client.file_info(&path)?;
             if globals.json {
                 return out::json(&about);
             }
@@ -226,7 +213,7 @@ pub fn run(globals: &GlobalArgs, args: FilesArgs) -> Result<(), CliError> {
             out::line(table)
         }
         FilesCliCommand::Du { path } => {
-            let usage = usage(&client, &path)?;
+            let usage = client.file_usage(&path)?;
             match globals.json {
                 true => out::json(&usage),
                 false => out::line(format!(
@@ -239,11 +226,7 @@ pub fn run(globals: &GlobalArgs, args: FilesArgs) -> Result<(), CliError> {
             }
         }
         FilesCliCommand::Mkdir { paths, parents } => {
-            let query = if parents { "?folder&parents" } else { "?folder" };
-            for path in paths {
-                let _: FileView = change(&client, "PUT", &format!("{}{query}", path.url()))?;
-            }
-            Ok(())
+            paths.iter().try_for_each(|path| client.create_directory(path, parents).map(drop))
         }
         FilesCliCommand::Cat { paths } => paths.iter().try_for_each(|path| print(&client, path)),
     }
@@ -258,34 +241,21 @@ fn folder(path: &FileName) -> CliError {
     CliError::new(ExitCodes::Usage, message)
 }
 
-/// What is known of a file or a folder; of a link itself, unless its path ends with a slash.
-fn about(client: &ClusterClient, path: &FileName) -> Result<FileView, CliError> {
-    client.json(ClientRequest::get(&format!("{}?info", path.url())))
-}
-
-fn usage(client: &ClusterClient, path: &FileName) -> Result<UsageView, CliError> {
-    client.json(ClientRequest::get(&format!("{}?usage", path.url())))
-}
-
 /// Whether a path is that of a folder, or of a link to one.
 fn is_folder(client: &ClusterClient, path: &FileName) -> Result<bool, CliError> {
-    match about(client, &path.as_folder()) {
+    match client.file_info(&path.as_folder()) {
         Ok(about) => Ok(about.is_folder()),
         Err(error) if is(&error, "FAASM_ENOENT") || is(&error, "FAASM_EEXIST") => Ok(false),
         Err(error) => Err(error),
     }
 }
 
-fn change<T: serde::de::DeserializeOwned>(
-    client: &ClusterClient,
-    method: &str,
-    path: &str,
-) -> Result<T, CliError> {
-    client.json(ClientRequest { method, path, body: &[], within: LONG, headers: &[] })
-}
-
 /// Moves or copies to the last of these paths, or into it if it is a folder.
-fn moved(client: &ClusterClient, paths: &[FileName], how: &str) -> Result<(), CliError> {
+fn moved(
+    client: &ClusterClient,
+    paths: &[FileName],
+    operation: impl Fn(&ClusterClient, &FileName, &str) -> Result<FileView, CliError>,
+) -> Result<(), CliError> {
     let Some((to, from)) = paths.split_last() else { return Ok(()) };
     let into = to.is_folder() || is_folder(client, to)?;
     if from.len() > 1 && !into {
@@ -298,8 +268,7 @@ fn moved(client: &ClusterClient, paths: &[FileName], how: &str) -> Result<(), Cl
             return Err(CliError::new(ExitCodes::Usage, message));
         }
         let to = if into { to.below(path.name()) } else { to.clone() };
-        let query = format!("{}?{how}={}", path.url(), encode(&to.path));
-        let _: FileView = change(client, "POST", &query)?;
+        operation(client, path, &to.path)?;
     }
     Ok(())
 }
@@ -313,24 +282,19 @@ fn print(client: &ClusterClient, path: &FileName) -> Result<(), CliError> {
         );
         return Err(CliError::new(ExitCodes::Usage, message));
     }
-    let (url, source) = (path.url(), BodySource::Nothing);
-    let asked = TransferRequest { method: "GET", path: &url, headers: &[], source };
-    save(client.transfer(&asked)?, None)
+    save(client.download_file(path)?, None)
 }
 
 /// Lists a folder, page by page, or shows one file.
 fn list(globals: &GlobalArgs, client: &ClusterClient, path: &FileName) -> Result<(), CliError> {
-    let one = about(client, path)?;
+    let one = client.file_info(path)?;
     if !one.is_folder() {
         let one = FilesView { files: vec![one], next: None };
         return if globals.json { out::json(&one) } else { out::line(table(&one.files)) };
     }
     let mut all = FilesView { files: Vec::new(), next: None };
     loop {
-        let after = all.next.as_deref().map(encode).unwrap_or_default();
-        let url = format!("{}?most={PAGE}&after={after}", path.url());
-        let page: FilesView =
-            client.json(ClientRequest { within: ANSWER, ..ClientRequest::get(&url) })?;
+        let page = client.list_files(path, all.next.as_deref().unwrap_or_default())?;
         all.next = page.next;
         match globals.json {
             true => all.files.extend(page.files),

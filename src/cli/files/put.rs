@@ -5,15 +5,12 @@ use std::path::Path;
 
 use parking_lot::Mutex;
 
+use super::is_folder;
 use super::local::{LocalFile, LocalFiles, Portion};
-use super::names::FileName;
-use super::{LONG, is_folder};
-use crate::api::files::{FileView, UsageView};
-use crate::api::times::moment;
-use crate::cli::client::{ClientRequest, ClusterClient};
+use crate::api::files::UsageView;
+use crate::cli::client::{BodySource, ClusterClient, FileName};
 use crate::cli::exit::{CliError, ExitCodes};
 use crate::cli::progress::FilesProgress;
-use crate::cli::transfer::{BodySource, TransferRequest};
 use crate::wire::tar::{END, TarKind, padding};
 
 /// Requests that are under way at once.
@@ -28,7 +25,8 @@ pub fn put(client: &ClusterClient, paths: &[String]) -> Result<UsageView, CliErr
     if let [stdin] = from
         && stdin == "-"
     {
-        return send_stdin(client, &to);
+        let file = client.upload_file(&to, BodySource::Stdin, None)?;
+        return Ok(UsageView { files: 1, folders: 0, links: 0, bytes: file.size });
     }
     let is_one_folder = matches!(from, [one] if Path::new(one).is_dir());
     let into = to.is_folder() || !is_one_folder && is_folder(client, &to)?;
@@ -54,21 +52,6 @@ pub fn put(client: &ClusterClient, paths: &[String]) -> Result<UsageView, CliErr
     sender.send_all(first)?;
     sender.send_all(last)?;
     Ok(usage)
-}
-
-fn send_stdin(client: &ClusterClient, to: &FileName) -> Result<UsageView, CliError> {
-    let url = format!("{}?parents", to.url());
-    let asked =
-        TransferRequest { method: "PUT", path: &url, headers: &[], source: BodySource::Stdin };
-    let view = read(client.transfer(&asked)?)?;
-    Ok(UsageView { files: 1, folders: 0, links: 0, bytes: view.size })
-}
-
-fn read(mut coming: crate::cli::transfer::IncomingReply) -> Result<FileView, CliError> {
-    coming.body_mut().read_json().map_err(|error| {
-        let message = format!("the answer is not what this version of faasm reads: {error}");
-        CliError::new(ExitCodes::Unreachable, message)
-    })
 }
 
 struct FileSender<'a> {
@@ -115,11 +98,8 @@ impl FileSender<'_> {
             true => self.to.clone(),
             false => self.to.below(&member.path),
         };
-        let modified = moment(member.modified);
-        let url = format!("{}?parents&mode={:o}&modified={modified}", to.url(), member.mode);
         let source = BodySource::Shown(from.clone(), self.progress.bytes.clone());
-        let asked = TransferRequest { method: "PUT", path: &url, headers: &[], source };
-        read(self.client.transfer(&asked)?)?;
+        self.client.upload_file(&to, source, Some(member))?;
         self.progress.more(1, 0);
         Ok(())
     }
@@ -145,15 +125,7 @@ impl FileSender<'_> {
             archive.resize(archive.len() + padding(member.size), 0);
         }
         archive.extend_from_slice(&END);
-        let path = format!("{}?unpack&parents", self.to.url());
-        let ask = ClientRequest {
-            method: "PUT",
-            path: &path,
-            body: &archive,
-            within: LONG,
-            headers: &[],
-        };
-        let sent: UsageView = self.client.json(ask)?;
+        let sent = self.client.upload_archive(&self.to, &archive)?;
         self.progress.more(sent.files, sent.bytes);
         Ok(())
     }

@@ -9,15 +9,12 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::client::{ANSWER, ClientReply, ClientRequest, ClusterClient, MARGIN};
+use super::client::{CallReply, ClusterClient, InvokeOptions};
 use super::exit::{CliError, ExitCodes};
 use super::functions::variable;
 use super::schedule::due_at;
 use super::{GlobalArgs, input, out, progress};
-use crate::api::calls::{
-    CALL_HEADER, FinishedView, FunctionView, NODE_HEADER, RESULT_HEADER, SubmittedView,
-};
-use crate::api::query::encode;
+use crate::api::calls::FinishedView;
 use crate::calls::{DEFAULT_DEADLINE, MAX_DEADLINE, default_deadline};
 use crate::config::units::{UnitError, parse_duration};
 use crate::id::{FunctionKey, NodeId};
@@ -85,12 +82,13 @@ pub struct CallArgs {
 /// Runs a function; returns its result, for the exit code.
 pub fn run(globals: &GlobalArgs, args: &InvokeArgs) -> Result<u8, CliError> {
     let client = ClusterClient::find(globals)?;
-    let start = start(args)?;
-    if start.is_empty() {
+    let (detached, delay) = (args.detached, args.later);
+    let at = args.at.as_deref().map(due_at).transpose()?;
+    if !detached && at.is_none() && delay.is_none() {
         return call(&client, &args.function, &args.call, globals.json);
     }
-    let path = path(&args.function, &args.call, start)?;
-    let submitted: SubmittedView = client.json(post(&path, &read_input(&args.call)?, ANSWER))?;
+    let options = InvokeOptions { detached, at, delay, ..options(&args.call)? };
+    let submitted = client.submit(&args.function, &options, &read_input(&args.call)?)?;
     match globals.json {
         true => out::json(&submitted)?,
         false => out::line(&submitted.call)?,
@@ -112,18 +110,18 @@ pub fn call(
     if args.quiet {
         progress::silence();
     }
-    let is_streamed = !args.quiet && !json;
-    let path = path(function, args, Vec::from_iter(is_streamed.then(|| "stream".to_owned())))?;
+    let options = options(args)?;
     let input = read_input(args)?;
-    let request = post(&path, &input, deadline(client, function, args)? + MARGIN);
-    if is_streamed {
-        return streamed::call(client, request);
+    let deadline = deadline(client, function, args)?;
+    if !args.quiet && !json {
+        let stream = client.invoke_streamed(function, &options, &input, deadline)?;
+        return streamed::call(client, stream);
     }
-    let reply = client.ask(request)?;
-    let result = result_of(&reply)?;
+    let reply = client.invoke(function, &options, &input, deadline)?;
+    let result = reply.result;
     match json {
-        true => out::json(&finished(&reply, result))?,
-        false => out::bytes(&reply.body)?,
+        true => out::json(&finished(reply))?,
+        false => out::bytes(&reply.output)?,
     }
     Ok(result)
 }
@@ -137,16 +135,12 @@ fn deadline(
     if let Some(timeout) = args.timeout {
         return Ok(timeout);
     }
-    match client.json::<FunctionView>(ClientRequest::get(&format!("/v1/functions/{function}"))) {
+    match client.function(function) {
         Ok(view) => Ok(default_deadline(&view.limits)),
         // If the refusal applies to the invocation too, that reports it.
         Err(error) if error.exit == ExitCodes::Refused => Ok(MAX_DEADLINE),
         Err(error) => Err(error),
     }
-}
-
-fn post<'a>(path: &'a str, body: &'a [u8], within: Duration) -> ClientRequest<'a> {
-    ClientRequest { method: "POST", path, body, within, headers: &[] }
 }
 
 pub(super) fn timeout(text: &str) -> Result<Duration, String> {
@@ -173,61 +167,17 @@ fn read_input(args: &CallArgs) -> Result<Vec<u8>, CliError> {
     Ok(piped.unwrap_or_default())
 }
 
-/// The parameters of a call that is not waited for; none for other calls.
-fn start(args: &InvokeArgs) -> Result<Vec<String>, CliError> {
-    let mut query = Vec::new();
-    if args.detached {
-        query.push("async".to_owned());
-    }
-    if let Some(at) = &args.at {
-        query.push(format!("at={}", encode(&due_at(at)?)));
-    }
-    if let Some(later) = args.later {
-        query.push(format!("in={}ms", later.as_millis()));
-    }
-    Ok(query)
+fn options(args: &CallArgs) -> Result<InvokeOptions<'_>, CliError> {
+    let variables = args.environment.iter().map(|text| variable("-e", text));
+    let environment = variables.collect::<Result<_, _>>()?;
+    let (timeout, policy, node) = (args.timeout, args.policy, args.node);
+    Ok(InvokeOptions { timeout, policy, node, environment, args: &args.args, ..Default::default() })
 }
 
-fn path(
-    function: &FunctionKey,
-    args: &CallArgs,
-    mut query: Vec<String>,
-) -> Result<String, CliError> {
-    if let Some(timeout) = args.timeout {
-        query.push(format!("timeout={}ms", timeout.as_millis()));
-    }
-    if let Some(policy) = args.policy {
-        query.push(format!("policy={policy}"));
-    }
-    if let Some(node) = args.node {
-        query.push(format!("node={node}"));
-    }
-    for text in &args.environment {
-        let (name, value) = variable("-e", text)?;
-        query.push(format!("env={}", encode(&format!("{name}={value}"))));
-    }
-    query.extend(args.args.iter().map(|arg| format!("arg={}", encode(arg))));
-    let mark = if query.is_empty() { "" } else { "?" };
-    Ok(format!("/v1/functions/{function}/invoke{mark}{}", query.join("&")))
-}
-
-fn result_of(reply: &ClientReply) -> Result<u8, CliError> {
-    reply.header(RESULT_HEADER).parse().map_err(|_| {
-        let message = format!("the answer has no header {RESULT_HEADER}: is this a faasm node?");
-        CliError::new(ExitCodes::Unreachable, message)
-    })
-}
-
-fn finished(reply: &ClientReply, result: u8) -> FinishedView {
-    let text = std::str::from_utf8(&reply.body).ok().map(str::to_owned);
-    let hex = || reply.body.iter().map(|byte| format!("{byte:02x}")).collect();
-    FinishedView {
-        call: reply.header(CALL_HEADER).to_owned(),
-        node: reply.header(NODE_HEADER).to_owned(),
-        result,
-        output_hex: text.is_none().then(hex),
-        output: text,
-    }
+fn finished(CallReply { call, node, result, output }: CallReply) -> FinishedView {
+    let text = std::str::from_utf8(&output).ok().map(str::to_owned);
+    let hex = || output.iter().map(|byte| format!("{byte:02x}")).collect();
+    FinishedView { call, node, result, output_hex: text.is_none().then(hex), output: text }
 }
 
 #[cfg(test)]
@@ -247,29 +197,14 @@ mod tests {
     }
 
     #[test]
-    fn all_that_is_named_is_in_the_path() {
-        let line = [
-            "a/b",
-            "--input",
-            "x",
-            "--async",
-            "--node",
-            "2",
-            "--timeout",
-            "5s",
-            "--policy",
-            "spread",
-            "-e",
-            "A=1=2",
-            "--",
-            "--top",
-            "a b&c",
-        ];
-        let expected = "/v1/functions/a/b/invoke\
-                        ?async&timeout=5000ms&policy=spread&node=n2&env=A%3D1%3D2&arg=--top&arg=a%20b%26c";
-        let path = |args: &InvokeArgs| path(&args.function, &args.call, start(args).unwrap());
-        assert_eq!(path(&parse(&line).unwrap()).unwrap(), expected);
-        assert_eq!(path(&parse(&["a/b"]).unwrap()).unwrap(), "/v1/functions/a/b/invoke");
+    fn flags_become_the_options_of_the_call() {
+        let line = ["a/b", "--node", "2", "--timeout", "5s", "-e", "A=1=2", "--", "--top", "a b"];
+        let args = parse(&line).unwrap();
+        let options = options(&args.call).unwrap();
+        assert_eq!(options.node, Some(NodeId(2)));
+        assert_eq!(options.timeout, Some(Duration::from_secs(5)));
+        assert_eq!(options.environment, [("A".to_owned(), "1=2".to_owned())]);
+        assert_eq!(options.args, ["--top", "a b"]);
     }
 
     #[test]

@@ -3,19 +3,17 @@
 use std::io::{self, IsTerminal};
 
 use crate::api::calls::{CallView, ErrorView};
-use crate::cli::client::{ClientRequest, ClusterClient};
+use crate::cli::client::{CallStream, ClusterClient};
 use crate::cli::exit::{CliError, ExitCodes};
 use crate::cli::follow::{self, PrintEnd};
 use crate::cli::out;
 use crate::cli::table::{micros, or_dash};
 
-/// Makes the call that `request` asks for with `?stream`; prints its output and returns its result.
-pub fn call(client: &ClusterClient, request: ClientRequest<'_>) -> Result<u8, CliError> {
-    let opened = client.open(request)?;
-    let call = opened.call()?;
+/// Follows a running call; prints its output and returns its result.
+pub fn call(client: &ClusterClient, CallStream { call, body }: CallStream) -> Result<u8, CliError> {
     let mut waiting = Some(follow::waiting(client, &call));
     let mut last_printed = None;
-    let end = follow::print(opened.body, |piece| {
+    let end = follow::print(body, |piece| {
         if waiting.take().is_some() {
             out::note(format_args!("faasm: call {call}"));
         }
@@ -38,7 +36,7 @@ pub fn call(client: &ClusterClient, request: ClientRequest<'_>) -> Result<u8, Cl
     let result = result(&record)?;
     let output = match record.output_bytes {
         0 => Vec::new(),
-        _ => client.ask(ClientRequest::get(&format!("/v1/calls/{call}/output")))?.body,
+        _ => client.call_output(&call, false)?,
     };
     // A silent function stays silent in a script: cron mails whatever is on stderr.
     if last_printed.is_some() || io::stderr().is_terminal() {

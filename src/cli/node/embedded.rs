@@ -10,7 +10,7 @@ use super::home::NodeDirectory;
 use super::listen::ListenAddresses;
 use super::{bootstrap, control_runtime, raise_file_limit};
 use crate::cli::GlobalArgs;
-use crate::cli::client::{ClientRequest, ClusterClient};
+use crate::cli::client::ClusterClient;
 use crate::cli::exit::CliError;
 use crate::cli::progress::Progress;
 use crate::cli::sdk::cache::ScratchFolder;
@@ -47,7 +47,7 @@ impl EmbeddedNode {
 
         let client = ClusterClient::find(&globals(folder.path())?)?;
         let deadline = Instant::now() + READY;
-        while let Err(error) = client.ask(ClientRequest::get("/readyz")) {
+        while let Err(error) = client.check_ready() {
             if Instant::now() > deadline {
                 return Err(CliError::local(format!("the node does not get ready: {error}")));
             }

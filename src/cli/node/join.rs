@@ -6,7 +6,7 @@ use rustls_pki_types::pem::PemObject;
 use super::home::NodeDirectory;
 use super::listen::ListenAddresses;
 use crate::api::nodes::{JoinAnswer, JoinRequest, MemberPlaceView};
-use crate::cli::client::{self, ClientRequest, ClusterClient};
+use crate::cli::client::ClusterClient;
 use crate::cli::credentials::ClientCredentials;
 use crate::cli::exit::{CliError, ExitCodes};
 use crate::cli::tls::TlsTrust;
@@ -50,16 +50,7 @@ pub fn join(
         http: http.to_string(),
         replaces: joining.replaces.map(|node| node.to_string()),
     };
-    let body = serde_json::to_vec(&request).map_err(|error| CliError::local(error.to_string()))?;
-    let ask = ClientRequest {
-        method: "POST",
-        path: "/v1/nodes/join",
-        body: &body,
-        within: client::ANSWER,
-        headers: &[],
-    };
-    let answer: JoinAnswer = client.json(ask)?;
-    keep(home, key, answer)
+    keep(home, key, client.join(&request)?)
 }
 
 /// The node's key, made once: who asks again with the same key gets the same id.
@@ -128,10 +119,8 @@ fn read_token(given: &str) -> Result<String, CliError> {
 /// The authority that the member shows, if it is the one that the token names: before anything
 /// is trusted, and before the token is sent.
 fn authority(base: &str, token: &str) -> Result<String, CliError> {
-    let pem = ClusterClient::over_tls(base, TlsTrust::Anybody)?
-        .ask(ClientRequest::get("/v1/certs/ca"))?
-        .body;
-    let pem = String::from_utf8(pem).map_err(|_| strange("/v1/certs/ca"))?;
+    let pem = ClusterClient::over_tls(base, TlsTrust::Anybody)?.ca_certs()?;
+    let pem = String::from_utf8(pem).map_err(|_| strange("CA certificate"))?;
     let named = token.rsplit('_').next().unwrap_or_default();
     let certs = CertificateDer::pem_slice_iter(pem.as_bytes());
     if certs.count() > 0 && authority_hash(&pem).is_ok_and(|hash| hash == named) {

@@ -2,9 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::api::calls::NodesView;
 use crate::api::nodes::{ChangedView, SelfView};
-use crate::cli::client::{ANSWER, ClientRequest, ClusterClient};
+use crate::cli::client::ClusterClient;
 use crate::cli::cluster::interrupt::InterruptSignal;
 use crate::cli::exit::{CliError, ExitCodes};
 use crate::cli::progress::Progress;
@@ -23,8 +22,7 @@ pub fn drain(globals: &GlobalArgs, node: NodeId, within: Duration) -> Result<(),
 
 /// Lets a node take calls again.
 pub fn undrain(globals: &GlobalArgs, node: NodeId) -> Result<(), CliError> {
-    let path = format!("/v1/nodes/{node}/drain");
-    let view: ChangedView = ClusterClient::find(globals)?.json(ask("DELETE", &path))?;
+    let view = ClusterClient::find(globals)?.set_draining(node, false)?;
     say(globals, node, &view.state)
 }
 
@@ -36,31 +34,29 @@ pub fn remove(
     force: bool,
 ) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
-    let nodes: NodesView = client.json(ClientRequest::get("/v1/nodes"))?;
+    let nodes = client.nodes()?;
     let up = nodes.nodes.iter().any(|n| n.node == node.to_string() && n.session.is_some());
     if up && !force {
         drain_and_wait(&client, node, within)?;
     }
-    let path = format!("/v1/nodes/{node}{}", if force { "?force" } else { "" });
-    let view: ChangedView = client.json(ask("DELETE", &path))?;
-    say(globals, node, &view.state)
+    say(globals, node, &client.remove_node(node, force)?.state)
 }
 
 fn drain_and_wait(client: &ClusterClient, node: NodeId, within: Duration) -> Result<(), CliError> {
     let deadline = Instant::now() + within;
     let interrupt = InterruptSignal::watch()?;
-    let _: ChangedView = client.json(ask("PUT", &format!("/v1/nodes/{node}/drain")))?;
+    client.set_draining(node, true)?;
     let progress = Progress::step(format!("draining {node}"));
     let mut idle = false;
     loop {
-        let nodes: NodesView = client.json(ClientRequest::get("/v1/nodes"))?;
+        let nodes = client.nodes()?;
         let Some(view) = nodes.nodes.iter().find(|view| view.node == node.to_string()) else {
             return Ok(());
         };
         if view.session.is_none() {
             return Ok(());
         }
-        let state: SelfView = client.json_at(&view.http, ClientRequest::get("/v1/nodes/self"))?;
+        let state = client.drain_status(&view.http)?;
         progress.say(format!(
             "draining {node}: {} calls, {} blobs and {} shards are left",
             state.calls, state.blobs, state.shards
@@ -114,8 +110,4 @@ fn say(globals: &GlobalArgs, node: NodeId, state: &str) -> Result<(), CliError> 
         true => out::json(&view),
         false => out::line(format!("{node} is {state}")),
     }
-}
-
-fn ask<'a>(method: &'a str, path: &'a str) -> ClientRequest<'a> {
-    ClientRequest { method, path, body: &[], within: ANSWER, headers: &[] }
 }

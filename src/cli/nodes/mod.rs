@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use super::client::{ClientRequest, ClusterClient};
+use super::client::ClusterClient;
 use super::exit::CliError;
 use super::table::{TextTable, micros, or_dash, yes_no};
 use super::{GlobalArgs, out};
@@ -109,7 +109,7 @@ pub fn run(globals: &GlobalArgs, args: &NodesArgs) -> Result<(), CliError> {
 
 /// Lists the nodes, as the first one that answers sees them.
 fn list(globals: &GlobalArgs) -> Result<(), CliError> {
-    let nodes: NodesView = ClusterClient::find(globals)?.json(ClientRequest::get("/v1/nodes"))?;
+    let nodes = ClusterClient::find(globals)?.nodes()?;
     match globals.json {
         true => out::json(&nodes),
         false => {

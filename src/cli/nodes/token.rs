@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::api::nodes::{NewTokenView, TokenRequest, TokensView};
-use crate::cli::client::{ANSWER, ClientRequest, ClusterClient};
+use crate::api::nodes::TokenRequest;
+use crate::cli::client::ClusterClient;
 use crate::cli::exit::CliError;
 use crate::cli::table::TextTable;
 use crate::cli::{GlobalArgs, out};
@@ -11,15 +11,7 @@ use crate::cli::{GlobalArgs, out};
 /// Makes a join token and prints it.
 pub fn make(globals: &GlobalArgs, expires: Duration, uses: u32) -> Result<(), CliError> {
     let request = TokenRequest { expires_s: expires.as_secs(), uses };
-    let body = serde_json::to_vec(&request).map_err(|error| CliError::local(error.to_string()))?;
-    let ask = ClientRequest {
-        method: "POST",
-        path: "/v1/nodes/tokens",
-        body: &body,
-        within: ANSWER,
-        headers: &[],
-    };
-    let view: NewTokenView = ClusterClient::find(globals)?.json(ask)?;
+    let view = ClusterClient::find(globals)?.create_join_token(&request)?;
     match globals.json {
         true => out::json(&view),
         false => out::line(view.token),
@@ -28,8 +20,7 @@ pub fn make(globals: &GlobalArgs, expires: Duration, uses: u32) -> Result<(), Cl
 
 /// Lists the open join tokens.
 pub fn list(globals: &GlobalArgs) -> Result<(), CliError> {
-    let view: TokensView =
-        ClusterClient::find(globals)?.json(ClientRequest::get("/v1/nodes/tokens"))?;
+    let view = ClusterClient::find(globals)?.join_tokens()?;
     if globals.json {
         return out::json(&view);
     }
@@ -46,11 +37,8 @@ pub fn list(globals: &GlobalArgs) -> Result<(), CliError> {
 
 /// Revokes a join token.
 pub fn revoke(globals: &GlobalArgs, name: &str) -> Result<(), CliError> {
-    let path = format!("/v1/nodes/tokens/{name}");
-    let ask =
-        ClientRequest { method: "DELETE", path: &path, body: &[], within: ANSWER, headers: &[] };
-    ClusterClient::find(globals)?.ask(ask)?;
-    if globals.json { out::json(&serde_json::json!({ "revoked": name })) } else { Ok(()) }
+    let revoked = ClusterClient::find(globals)?.revoke_join_token(name)?;
+    if globals.json { out::json(&revoked) } else { Ok(()) }
 }
 
 fn left(expires_ms: u64) -> u64 {

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::api::calls::{CallView, CallsView};
+use crate::api::calls::CallView;
 use crate::calls::MAX_DEADLINE;
-use crate::cli::client::{ClientRequest, ClusterClient};
+use crate::cli::client::{ANSWER, CallQuery, ClusterClient};
 use crate::cli::exit::CliError;
 use crate::cli::out;
 use crate::id::FunctionKey;
@@ -80,10 +80,10 @@ impl CallLogs {
 
     /// The newest calls from outside, the oldest of them first.
     fn list(&self) -> Option<Vec<String>> {
-        let path =
-            format!("/v1/calls?phase=all&limit={NEWEST}&function={}", self.function.as_ref()?);
-        let request = ClientRequest { within: LISTING, ..ClientRequest::get(&path) };
-        let calls = self.client.json::<CallsView>(request).ok()?.calls.into_iter().rev();
+        let (function, limit) = (Some(self.function.as_ref()?), Some(NEWEST));
+        let query =
+            CallQuery { phases: &["all"], function, limit, after: None, timeout: Some(LISTING) };
+        let calls = self.client.calls(query).ok()?.calls.into_iter().rev();
         Some(calls.filter(|call| call.call == call.root).map(|call| call.call).collect())
     }
 }
@@ -103,13 +103,11 @@ fn show(client: &ClusterClient, call: &str) {
 
 /// Prints a log to its end; returns the call's record.
 fn print_log(client: &ClusterClient, call: &str, tag: &str) -> Result<CallView, CliError> {
-    let path = format!("/v1/calls/{call}/logs?follow");
-    let log = client.open(ClientRequest { within: MAX_DEADLINE, ..ClientRequest::get(&path) })?;
-    let mut log = BufReader::new(log.body);
+    let mut log = BufReader::new(client.follow_log(call, MAX_DEADLINE)?);
     let mut line = Vec::new();
     while log.by_ref().take(MAX_LINE).read_until(b'\n', &mut line).is_ok_and(|count| count > 0) {
         out::note(format_args!("{tag} {}", String::from_utf8_lossy(&line).trim_end()));
         line.clear();
     }
-    client.json(ClientRequest::get(&format!("/v1/calls/{call}?wait=5s")))
+    client.await_call(call, Duration::from_secs(5), ANSWER)
 }

@@ -87,8 +87,8 @@ impl DevSession<'_> {
             None => hint::command(&invoke),
         };
         out::note(format_args!("faasm: call it with: {line}"));
-        if let Some(base) = self.target.client.in_turn().next() {
-            out::note(format_args!("faasm: or by POST to {base}/v1/functions/{function}/invoke"));
+        if let Some(url) = self.target.client.invoke_url(&function) {
+            out::note(format_args!("faasm: or by POST to {url}"));
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::cli::client::{ClientRequest, ClusterClient};
+use crate::cli::client::ClusterClient;
 use crate::cli::exit::CliError;
 use crate::cli::node::embedded::EmbeddedNode;
 use crate::cli::{GlobalArgs, named};
@@ -22,8 +22,7 @@ impl TargetCluster {
     pub fn choose(globals: &GlobalArgs, is_temporary: bool) -> Result<Self, CliError> {
         if !is_temporary {
             let client = ClusterClient::find(globals);
-            let answers =
-                |client: &ClusterClient| client.ask(ClientRequest::get("/healthz")).is_ok();
+            let answers = |client: &ClusterClient| client.check_health().is_ok();
             if named::is_named(globals)? || client.as_ref().is_ok_and(answers) {
                 return Ok(Self { globals: globals.clone(), client: client?, embedded: None });
             }

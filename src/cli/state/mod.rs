@@ -7,14 +7,12 @@ use std::str::FromStr;
 
 use clap::{Args, Subcommand};
 
-use super::client::{ANSWER, ClientRequest, ClusterClient};
+use super::client::{BodySource, ClusterClient, VersionConditions};
 use super::exit::CliError;
 use super::table::size;
-use super::transfer::{BodySource, TransferRequest, save};
+use super::transfer::save;
 use super::{GlobalArgs, out};
-use crate::api::calls::DeletedView;
-use crate::api::query::encode;
-use crate::api::values::{InfoView, ValueView, ValuesView};
+use crate::api::values::ValuesView;
 use crate::config::units::parse_size;
 use crate::id::Name;
 use crate::wire::shards::{MAX_KEY, StateKey};
@@ -134,13 +132,9 @@ struct WriteConditions {
 }
 
 impl WriteConditions {
-    fn headers(&self) -> Vec<(&'static str, String)> {
-        let both = [("if-match", &self.if_match), ("if-none-match", &self.if_none_match)];
-        let quoted = |tag: &String| match tag == "*" || tag.contains('"') {
-            true => tag.clone(),
-            false => format!("\"{tag}\""),
-        };
-        both.iter().filter_map(|(name, tag)| Some((*name, quoted(tag.as_ref()?)))).collect()
+    fn versions(&self) -> VersionConditions<'_> {
+        let Self { if_match, if_none_match } = self;
+        VersionConditions { if_match: if_match.as_deref(), if_none_match: if_none_match.as_deref() }
     }
 }
 
@@ -162,29 +156,18 @@ impl FromStr for ValueName {
     }
 }
 
-impl ValueName {
-    fn path(&self) -> String {
-        format!("/v1/state/{}/{}", self.0.user, encode(&self.0.key))
-    }
-}
-
 /// Runs `faasm state`.
 pub fn run(globals: &GlobalArgs, args: StateArgs) -> Result<(), CliError> {
+    let client = || ClusterClient::find(globals);
     match args.command {
         StateCliCommand::Ls { of, after, limit } => list(globals, &of, after, limit),
         StateCliCommand::Get { value, output, offset, len, conditions } => {
-            let mut headers = conditions.headers();
-            headers.extend(range(offset, len).map(|range| ("range", range)));
-            let path = value.path();
-            let source = BodySource::Nothing;
-            let asked = TransferRequest { method: "GET", path: &path, headers: &headers, source };
-            save(ClusterClient::find(globals)?.transfer(&asked)?, output.as_deref())
+            let reply = client()?.get_value(&value.0, offset, len, conditions.versions())?;
+            save(reply, output.as_deref())
         }
         StateCliCommand::Put { value, file, offset, conditions } => {
-            let mut path = value.path();
-            path.extend(offset.map(|offset| format!("?offset={offset}")));
-            let view: ValueView =
-                change(globals, "PUT", &path, &conditions, BodySource::named(&file))?;
+            let source = BodySource::named(&file);
+            let view = client()?.put_value(&value.0, offset, source, conditions.versions())?;
             match globals.json {
                 true => out::json(&view),
                 false => {
@@ -194,38 +177,20 @@ pub fn run(globals: &GlobalArgs, args: StateArgs) -> Result<(), CliError> {
             }
         }
         StateCliCommand::Rm { value, conditions } => {
-            let gone: DeletedView =
-                change(globals, "DELETE", &value.path(), &conditions, BodySource::Nothing)?;
+            let gone = client()?.delete_value(&value.0, conditions.versions())?;
             match globals.json {
                 true => out::json(&gone),
                 false => out::line(format!("deleted {}", gone.deleted)),
             }
         }
         StateCliCommand::Info { value } => {
-            let info: InfoView = ClusterClient::find(globals)?
-                .json(ClientRequest::get(&format!("{}?info", value.path())))?;
+            let info = client()?.value_info(&value.0)?;
             match globals.json {
                 true => out::json(&info),
                 false => out::line(tables::info(&info)),
             }
         }
     }
-}
-
-fn change<T: serde::de::DeserializeOwned>(
-    globals: &GlobalArgs,
-    method: &str,
-    path: &str,
-    conditions: &WriteConditions,
-    source: BodySource,
-) -> Result<T, CliError> {
-    let headers = conditions.headers();
-    let asked = TransferRequest { method, path, headers: &headers, source };
-    let mut coming = ClusterClient::find(globals)?.transfer(&asked)?;
-    coming.body_mut().read_json().map_err(|error| {
-        let message = format!("the answer is not what this version of faasm reads: {error}");
-        CliError::new(super::ExitCodes::Unreachable, message)
-    })
 }
 
 /// Lists, page by page.
@@ -242,10 +207,7 @@ fn list(
     let mut all = ValuesView { values: Vec::new(), next: None };
     while all.values.len() < limit {
         let page = PAGE.min(limit - all.values.len());
-        let mut path = format!("/v1/state/{user}?limit={page}&prefix={}", encode(prefix));
-        path.extend(after.iter().map(|after| format!("&after={}", encode(after))));
-        let ask = ClientRequest { within: ANSWER, ..ClientRequest::get(&path) };
-        let more: ValuesView = client.json(ask)?;
+        let more = client.values(&user, prefix, after.as_deref(), page)?;
         all.values.extend(more.values);
         all.next = more.next;
         after = all.next.clone();
@@ -259,49 +221,18 @@ fn list(
     }
 }
 
-/// The header for a range; none for the whole.
-fn range(offset: Option<u64>, len: Option<u64>) -> Option<String> {
-    match (offset, len) {
-        (None, None) => None,
-        (Some(from), None) => Some(format!("bytes={from}-")),
-        (from, Some(len)) => {
-            let from = from.unwrap_or(0);
-            Some(format!("bytes={from}-{}", from.saturating_add(len - 1)))
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn names_of_values_become_paths_that_mean_the_same() {
-        for (text, path) in [
-            ("alice/k", "/v1/state/alice/k"),
-            ("alice/a/b", "/v1/state/alice/a%2Fb"),
-            ("alice//a?#%", "/v1/state/alice/%2Fa%3F%23%25"),
-            ("alice/ä b", "/v1/state/alice/%C3%A4%20b"),
-        ] {
-            assert_eq!(text.parse::<ValueName>().unwrap().path(), path);
+    fn the_key_is_everything_after_the_first_slash() {
+        for key in ["k", "a/b", "/a?#%", "ä b"] {
+            assert_eq!(format!("alice/{key}").parse::<ValueName>().unwrap().0.key, key);
         }
         let long = format!("alice/{}", "x".repeat(MAX_KEY + 1));
         for text in ["alice", "alice/", "/k", "a b/k", &long] {
             assert!(text.parse::<ValueName>().is_err(), "{text}");
         }
-    }
-
-    #[test]
-    fn ranges_and_conditions_become_headers() {
-        assert_eq!(range(None, None), None);
-        assert_eq!(range(Some(5), None).unwrap(), "bytes=5-");
-        assert_eq!(range(None, Some(5)).unwrap(), "bytes=0-4");
-        assert_eq!(range(Some(10), Some(1)).unwrap(), "bytes=10-10");
-        let both =
-            WriteConditions { if_match: Some("1a-2b".into()), if_none_match: Some("*".into()) };
-        let expected = [("if-match", "\"1a-2b\"".to_owned()), ("if-none-match", "*".to_owned())];
-        assert_eq!(both.headers(), expected);
-        let quoted = WriteConditions { if_match: Some("\"1a\"".into()), ..Default::default() };
-        assert_eq!(quoted.headers(), [("if-match", "\"1a\"".to_owned())]);
     }
 }

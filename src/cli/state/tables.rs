@@ -4,11 +4,8 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 
-use crate::api::query::encode;
-use crate::api::values::{
-    HolderView, InfoView, LockView, LocksView, ShardView, ShardsView, ValuesView,
-};
-use crate::cli::client::{ClientRequest, ClusterClient};
+use crate::api::values::{HolderView, InfoView, LockView, ShardView, ValuesView};
+use crate::cli::client::ClusterClient;
 use crate::cli::exit::CliError;
 use crate::cli::table::{TextTable, or_dash, size, yes_no};
 use crate::cli::{GlobalArgs, out};
@@ -38,9 +35,7 @@ pub struct ShardsArgs {
 
 /// Lists locks.
 pub fn locks(globals: &GlobalArgs, args: &LocksArgs) -> Result<(), CliError> {
-    let user = args.user.as_ref().map(|user| format!("?user={}", encode(user)));
-    let path = format!("/v1/locks{}", user.unwrap_or_default());
-    let locks: LocksView = ClusterClient::find(globals)?.json(ClientRequest::get(&path))?;
+    let locks = ClusterClient::find(globals)?.locks(args.user.as_deref())?;
     match globals.json {
         true => out::json(&locks),
         false => out::line(lock_table(&locks.locks)),
@@ -49,8 +44,7 @@ pub fn locks(globals: &GlobalArgs, args: &LocksArgs) -> Result<(), CliError> {
 
 /// Lists shards.
 pub fn shards(globals: &GlobalArgs, args: &ShardsArgs) -> Result<(), CliError> {
-    let shards: ShardsView =
-        ClusterClient::find(globals)?.json(ClientRequest::get("/v1/shards"))?;
+    let shards = ClusterClient::find(globals)?.shards()?;
     match (globals.json, args.all) {
         (true, _) => out::json(&shards),
         (_, true) => out::line(shard_table(&shards.shards)),

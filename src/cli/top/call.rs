@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::frame::LineTone::{Failed, Heading, Plain};
 use super::frame::{TopFrame, span_end, span_status};
 use crate::api::monitor::{MatrixView, SpanView, SpansView};
-use crate::cli::client::{ClientRequest, ClusterClient};
+use crate::cli::client::ClusterClient;
 use crate::cli::exit::CliError;
 use crate::cli::table::{micros, size};
 use crate::id::CallId;
@@ -36,7 +36,7 @@ pub fn tree(
     call: CallId,
     width: usize,
 ) -> Result<(), CliError> {
-    let view: SpansView = client.json(ClientRequest::get(&format!("/v1/calls/{call}/tree")))?;
+    let view: SpansView = client.call_tree(call)?;
     frame.line(Heading, &format!("{call}: {} of {} calls", view.spans.len(), view.total));
     if !view.silent.is_empty() {
         frame.line(Failed, &format!("No answer from {}.", view.silent.join(", ")));
@@ -128,11 +128,10 @@ fn matrix(frame: &mut TopFrame, traffic: &MatrixView, width: usize) {
 
 /// The end of what a call has written so far.
 pub fn log(frame: &mut TopFrame, client: &ClusterClient, call: CallId) -> Result<(), CliError> {
-    let path = format!("/v1/calls/{call}/logs?follow");
-    let reply = client.open(ClientRequest { within: LOG_TIME, ..ClientRequest::get(&path) })?;
+    let log = client.follow_log(&call.to_string(), LOG_TIME)?;
     let mut bytes = Vec::new();
     // The log of a running call has no end: the deadline ends the reading, and what came stays.
-    let is_whole = reply.body.take(LOG_BYTES).read_to_end(&mut bytes).is_ok();
+    let is_whole = log.take(LOG_BYTES).read_to_end(&mut bytes).is_ok();
     let text = String::from_utf8_lossy(&bytes);
     let last: Vec<_> = text.lines().rev().take(LOG_LINES).collect();
     for line in last.into_iter().rev() {

@@ -14,7 +14,7 @@ use std::time::Duration;
 use clap::Args;
 
 use self::views::{TABS, TopView};
-use super::client::{ClientRequest, ClusterClient};
+use super::client::ClusterClient;
 use super::exit::CliError;
 use super::{GlobalArgs, out};
 use crate::config::units::parse_duration;
@@ -50,9 +50,9 @@ pub struct TopArgs {
 pub fn run(globals: &GlobalArgs, args: &TopArgs) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
     if globals.json {
-        let tree = args.call.map(|call| format!("/v1/calls/{call}/tree"));
-        let request = ClientRequest::get(tree.as_deref().unwrap_or("/v1/nodes/usage"));
-        return out::json(&client.json::<serde_json::Value>(request)?);
+        let view: serde_json::Value =
+            args.call.map_or_else(|| client.node_usage(), |call| client.call_tree(call))?;
+        return out::json(&view);
     }
     let call = args.call.map(TopView::Call);
     let is_dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");

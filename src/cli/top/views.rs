@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use super::call;
 use super::frame::LineTone::{Alive, Failed, Heading, Plain};
 use super::frame::{FrameRow, TopFrame, span_end, span_status, status};
-use crate::api::calls::{CallsView, FunctionsView, SummaryView};
+use crate::api::calls::{FunctionsView, SummaryView};
 use crate::api::monitor::{ClusterUsageView, NodeUsageView, SpansView};
 use crate::api::values::{LocksView, ShardsView};
-use crate::cli::client::{ClientRequest, ClusterClient};
+use crate::cli::client::{CallQuery, ClusterClient};
 use crate::cli::exit::CliError;
 use crate::cli::table::{micros, or_dash, size};
 use crate::id::CallId;
@@ -37,14 +37,13 @@ pub const TABS: [(TopView, &str); 5] = [
 impl TopView {
     /// Asks the cluster, and lays the answers out for so many columns.
     pub fn load(self, client: &ClusterClient, width: usize) -> Result<TopFrame, CliError> {
-        let get = ClientRequest::get;
         let mut frame = TopFrame::default();
         match self {
             Self::Overview => overview(&mut frame, client)?,
-            Self::Jobs => jobs(&mut frame, &client.json(get("/v1/jobs?limit=100"))?),
-            Self::Functions => functions(&mut frame, &client.json(get("/v1/functions"))?),
-            Self::State => shards(&mut frame, &client.json(get("/v1/shards"))?),
-            Self::Locks => locks(&mut frame, &client.json(get("/v1/locks"))?),
+            Self::Jobs => jobs(&mut frame, &client.jobs(100)?),
+            Self::Functions => functions(&mut frame, &client.functions(None)?),
+            Self::State => shards(&mut frame, &client.shards()?),
+            Self::Locks => locks(&mut frame, &client.locks(None)?),
             Self::Call(id) => call::tree(&mut frame, client, id, width)?,
             Self::Log(id) => call::log(&mut frame, client, id)?,
         }
@@ -53,21 +52,23 @@ impl TopView {
 }
 
 fn overview(frame: &mut TopFrame, client: &ClusterClient) -> Result<(), CliError> {
-    let get = ClientRequest::get;
-    let view: ClusterUsageView = client.json(get("/v1/nodes/usage"))?;
+    let view: ClusterUsageView = client.node_usage()?;
     let up = view.nodes.iter().filter(|node| node.usage.is_some()).count();
     frame.line(Heading, &format!("{}: {up} of {} nodes up", view.cluster, view.nodes.len()));
     frame.line(Plain, "");
     let headings = ["NODE", "STATE", "CPU", "MEMORY", "DISK", "ALIVE", "QUEUED", "CALLS/S"];
     frame.table(headings, view.nodes.iter().map(node_row), "No nodes are known yet.");
-    let mut living: CallsView = client.json(get("/v1/calls?phase=queued,running&limit=100"))?;
+    let newest = |phases: &[&str], limit| {
+        client.calls(CallQuery { phases, limit: Some(limit), ..CallQuery::default() })
+    };
+    let mut living = newest(&["queued", "running"], 100)?;
     // That list has the node that answers for a call, which need not be the one that runs it.
-    for placed in client.json::<CallsView>(get("/v1/calls"))?.calls {
+    for placed in client.calls(CallQuery::default())?.calls {
         if let Some(call) = living.calls.iter_mut().find(|call| call.call == placed.call) {
             call.node = placed.node;
         }
     }
-    let ended: CallsView = client.json(get("/v1/calls?phase=done&limit=30"))?;
+    let ended = newest(&["done"], 30)?;
     let rows = living.calls.iter().chain(&ended.calls).map(|call| call_row(call, view.now_us));
     frame.table(["FUNCTION", "STATUS", "NODE", "AGE", "CALL"], rows, "No calls lately.");
     Ok(())

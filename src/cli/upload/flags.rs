@@ -205,6 +205,7 @@ impl FunctionFlags {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::client::upload_query;
     use crate::gateway::upload;
     use crate::wire::function::FunctionLimits;
 
@@ -221,7 +222,7 @@ mod tests {
             "memory = '64MiB'\nrun-time = '10s'\noutput = 'stdout,2MiB'\nlog = 0\ninstances = 5\n\
              policy = 'spread'\nthreads = 3\nretries = 2\npin = ['n1', 3]",
         );
-        let (limits, options) = upload::parse(Some(&request.query())).unwrap();
+        let (limits, options) = upload::parse(Some(&upload_query(&request.parameters))).unwrap();
         let expected = FunctionLimits {
             memory: 64 << 20,
             run_ms: 10_000,
@@ -238,6 +239,6 @@ mod tests {
 
     #[test]
     fn without_options_the_query_is_empty() {
-        assert_eq!(request("").query(), "");
+        assert_eq!(upload_query(&request("").parameters), "");
     }
 }

@@ -5,19 +5,15 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 use std::str::FromStr;
-use std::time::Duration;
 
-use crate::api::calls::{ErrorView, FunctionView, SETTINGS_HEADER};
-use crate::api::users::WhoamiView;
-use crate::cli::client::{ClientRequest, ClusterClient};
+use crate::api::calls::{ErrorView, FunctionView};
+use crate::cli::client::ClusterClient;
 use crate::cli::exit::{CliError, ExitCodes};
 use crate::cli::progress::Progress;
 use crate::id::{FunctionKey, Name};
 use crate::wire::function::FunctionSettings;
 use crate::wire::module::{MAX_MODULE, UnfitModule, check_format, check_program};
 
-/// Longest time for an upload to be compiled, stored and known: the node's own bounds, summed.
-const UPLOAD: Duration = Duration::from_secs(390);
 /// The bytes that tell what kind of file one is.
 const HEAD: u64 = 8;
 
@@ -76,7 +72,7 @@ impl FunctionName {
     pub fn key(&self, client: &ClusterClient) -> Result<FunctionKey, CliError> {
         let user = match &self.user {
             Some(user) => user.to_string(),
-            None => client.json::<WhoamiView>(ClientRequest::get("/v1/whoami"))?.user,
+            None => client.whoami()?.user,
         };
         FunctionKey::new(&user, self.name.as_str()).map_err(|why| CliError::local(why.to_string()))
     }
@@ -100,12 +96,6 @@ impl UploadRequest {
         Self { parameters, settings: FunctionSettings::default() }
     }
 
-    /// The parameters as a query.
-    pub fn query(&self) -> String {
-        let pairs = self.parameters.iter().map(|(name, value)| format!("{name}={value}"));
-        pairs.collect::<Vec<_>>().join("&")
-    }
-
     /// Uploads; returns once every node knows the function.
     pub fn send(
         &self,
@@ -113,32 +103,23 @@ impl UploadRequest {
         function: &FunctionKey,
         module: &[u8],
     ) -> Result<FunctionView, CliError> {
-        let headers = Vec::from_iter(self.settings_header()?);
-        let path = format!("/v1/functions/{function}?{}", self.query());
-        let path = path.trim_end_matches('?');
+        self.check()?;
         let _progress = Progress::step(format!("uploading and compiling {function}"));
-        client.json(ClientRequest {
-            method: "PUT",
-            path,
-            body: module,
-            within: UPLOAD,
-            headers: &headers,
-        })
+        client.upload_function(function, module, &self.parameters, &self.settings)
     }
 
-    fn settings_header(&self) -> Result<Option<(&'static str, String)>, CliError> {
+    fn check(&self) -> Result<(), CliError> {
         let has_retries = self.parameters.get("retries").is_some_and(|count| count != "0");
         if !self.settings.retry_on.is_empty() && !has_retries {
             let message =
                 "--retry-on says after what a call is tried again: --retries says how often";
             return Err(CliError::new(ExitCodes::Usage, message));
         }
-        let text = self.settings.to_json();
-        if text.len() > FunctionSettings::MAX {
+        if self.settings.to_json().len() > FunctionSettings::MAX {
             let message =
                 format!("--env, --secret and --net: over {} bytes in all", FunctionSettings::MAX);
             return Err(CliError::new(ExitCodes::Usage, message));
         }
-        Ok((self.settings != FunctionSettings::default()).then_some((SETTINGS_HEADER, text)))
+        Ok(())
     }
 }

@@ -34,7 +34,7 @@ impl fmt::Display for FileName {
 
 impl FileName {
     /// The path of its requests.
-    pub fn url(&self) -> String {
+    pub(super) fn url(&self) -> String {
         match self.path.is_empty() {
             true => format!("/v1/files/{}", self.user),
             false => format!("/v1/files/{}/{}", self.user, encode(&self.path)),

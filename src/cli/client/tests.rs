@@ -1,8 +1,15 @@
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
+use super::request::{ClientRequest, request};
+use super::transport::header;
 use super::*;
+use crate::id::{FunctionKey, Name, NodeId};
+use crate::jobs::{HostSpec, RankMapping};
+use crate::wire::function::PlacementPolicy;
+use crate::wire::users::UserRole;
 
 /// A node that answers one request, and gives it back; before, it says that it is well.
 fn node(answer: String) -> (String, JoinHandle<String>) {
@@ -46,15 +53,17 @@ fn answer(status: u16, body: &str) -> String {
 
 const FULL: &str = r#"{"error":{"code":"FAASM_EFULL","detail":"full"}}"#;
 const MISSING: &str = r#"{"error":{"code":"FAASM_ENOENT","detail":"none"}}"#;
-const POST: ClientRequest<'_> =
-    ClientRequest { method: "POST", path: "/x", body: b"hi", within: ANSWER, headers: &[] };
+
+fn post() -> ClientRequest<'static> {
+    request("POST", "/x").body(b"hi")
+}
 
 #[test]
 fn the_next_node_is_asked_when_one_is_down_or_full() {
     let (full, first) = node(answer(503, FULL));
     let (good, second) = node(answer(200, "yes"));
-    let reply = client(vec![nobody(), full, good]).ask(POST).unwrap();
-    assert_eq!((reply.body.as_slice(), reply.header("faasm-result")), (&b"yes"[..], "7"));
+    let reply = client(vec![nobody(), full, good]).ask(post()).unwrap();
+    assert_eq!((reply.body().as_slice(), header(&reply, "faasm-result")), (&b"yes"[..], "7"));
     assert!(first.join().unwrap().starts_with("POST /x "));
     assert!(second.join().unwrap().starts_with("POST /x "));
 }
@@ -66,7 +75,7 @@ fn a_node_that_is_stopped_is_asked_last() {
     let silent = format!("http://{}", stopped.local_addr().unwrap());
     let (good, serving) = node(answer(200, "yes"));
     let begun = std::time::Instant::now();
-    client(vec![silent, good]).ask(ClientRequest::get("/x")).unwrap();
+    client(vec![silent, good]).ask(request("GET", "/x")).unwrap();
     assert!(begun.elapsed() < ANSWER, "it was waited for");
     serving.join().unwrap();
 }
@@ -74,7 +83,7 @@ fn a_node_that_is_stopped_is_asked_last() {
 #[test]
 fn an_answer_of_refusal_is_final() {
     let (missing, serving) = node(answer(404, MISSING));
-    let error = client(vec![missing, nobody()]).ask(ClientRequest::get("/x")).unwrap_err();
+    let error = client(vec![missing, nobody()]).ask(request("GET", "/x")).unwrap_err();
     assert_eq!((error.exit, error.message.as_str()), (ExitCodes::Refused, "FAASM_ENOENT: none"));
     serving.join().unwrap();
 }
@@ -82,20 +91,20 @@ fn an_answer_of_refusal_is_final() {
 #[test]
 fn a_call_that_may_have_been_made_is_not_made_again() {
     let (broken, serving) = node(String::new());
-    let error = client(vec![broken, nobody()]).ask(POST).unwrap_err();
+    let error = client(vec![broken, nobody()]).ask(post()).unwrap_err();
     assert_eq!(error.exit, ExitCodes::Unreachable);
     assert!(!error.message.contains("start it"), "{error}");
     serving.join().unwrap();
     let (broken, first) = node(String::new());
     let (good, second) = node(answer(200, "yes"));
-    assert!(client(vec![broken, good]).ask(ClientRequest::get("/x")).is_ok());
+    assert!(client(vec![broken, good]).ask(request("GET", "/x")).is_ok());
     first.join().unwrap();
     second.join().unwrap();
 }
 
 #[test]
 fn when_none_answers_the_error_says_what_to_do() {
-    let error = client(vec![nobody()]).ask(POST).unwrap_err();
+    let error = client(vec![nobody()]).ask(post()).unwrap_err();
     assert_eq!(error.exit, ExitCodes::Unreachable);
     assert!(error.message.ends_with("; start it"), "{error}");
     let dir = tempfile::tempdir().unwrap();
@@ -120,7 +129,7 @@ fn another_cluster_on_the_same_address_is_told_nothing() {
     for shown in [pem.as_str(), "hello"] {
         let (other, serving) = node(answer(200, shown));
         let client = ClusterClient::new(vec![other], "start it".to_owned(), token()).unwrap();
-        let error = client.only_of(Some(ours)).ask(POST).unwrap_err();
+        let error = client.only_of(Some(ours)).ask(post()).unwrap_err();
         assert!(error.exit == ExitCodes::Unreachable && error.message.contains("not to cluster"));
         let heard = serving.join().unwrap();
         assert!(heard.starts_with("GET /v1/certs/ca ") && !heard.contains("faasm_secret"));
@@ -145,4 +154,62 @@ fn the_authority_beside_a_token_names_its_cluster() {
     };
     assert_eq!(with(Some("faasm_x".to_owned())), Some(cluster));
     assert_eq!(with(None), None, "nothing is shown that could go astray");
+}
+
+#[test]
+fn the_options_of_a_call_become_the_query() {
+    let function = FunctionKey::new("a", "b").unwrap();
+    assert_eq!(InvokeOptions::default().request(&function).path, "/v1/functions/a/b/invoke");
+    let args = ["--top".to_owned(), "a b&c".to_owned()];
+    let options = InvokeOptions {
+        detached: true,
+        timeout: Some(Duration::from_secs(5)),
+        policy: Some(PlacementPolicy::Spread),
+        node: Some(NodeId(2)),
+        environment: vec![("A".into(), "1=2".into())],
+        args: &args,
+        ..InvokeOptions::default()
+    };
+    let expected = "/v1/functions/a/b/invoke\
+                    ?async&timeout=5000ms&policy=spread&node=n2&env=A%3D1%3D2&arg=--top&arg=a%20b%26c";
+    assert_eq!(options.request(&function).path, expected);
+}
+
+#[test]
+fn the_options_of_a_job_become_the_query() {
+    let hosts = [(1, None), (2, Some(4))].map(|(id, slots)| HostSpec { node: NodeId(id), slots });
+    let args = ["-x".to_owned(), "a b".to_owned()];
+    let options = MpiOptions {
+        ranks: 8,
+        map_by: Some(RankMapping::Node),
+        hosts: &hosts,
+        tag_output: true,
+        has_more_stdin: false,
+        timeout: Duration::from_secs(5),
+        args: &args,
+    };
+    let expected = "/v1/functions/a/b/invoke?mpi=8&map_by=node&hosts=n1,n2:4\
+                    &tag_output&timeout=5000ms&arg=-x&arg=a%20b";
+    assert_eq!(options.request(&FunctionKey::new("a", "b").unwrap()).path, expected);
+}
+
+#[test]
+fn the_limits_of_a_user_become_the_query() {
+    let network = ["*:443".to_owned(), "a.org:80".to_owned()];
+    let options = UserOptions {
+        role: Some(UserRole::Admin),
+        functions: None,
+        bytes: Some(1024),
+        running: Some(0),
+        requests: None,
+        network: &network,
+    };
+    let expected = "/v1/users/alice?role=admin&bytes=1024&running=0&net=%2A%3A443%2Ca.org%3A80";
+    assert_eq!(options.request("PUT", &Name::new("alice").unwrap()).path, expected);
+}
+
+#[test]
+fn the_path_of_a_job_file_keeps_its_slashes() {
+    let path = Path::new("/home/u/a b/x?.txt");
+    assert_eq!(jobs::file_url("77", path), "/v1/calls/77/files/home/u/a%20b/x%3F.txt");
 }

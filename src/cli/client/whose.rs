@@ -4,26 +4,28 @@
 
 use std::time::Duration;
 
-use super::client::{ClientRequest, ClusterClient, error_of, silent};
-use super::exit::{CliError, ExitCodes};
+use super::ClusterClient;
+use super::request::request;
+use super::transport::{error_of, silent};
+use crate::cli::exit::{CliError, CliResult, ExitCodes};
 use crate::net::cluster_named;
 
 impl ClusterClient {
     /// An error if what answers at `base` is no node of this client's cluster, or does not answer
     /// within `within`. Where the cluster is not known, whoever is there will do.
-    pub fn check_whose(&self, base: &str, within: Duration) -> Result<(), CliError> {
+    pub fn check_whose(&self, base: &str, within: Duration) -> CliResult<()> {
         let Some(cluster) = self.cluster.filter(|_| base.starts_with("http://")) else {
             return Ok(());
         };
         if self.own.lock().iter().any(|own| own == base) {
             return Ok(());
         }
-        let ask = ClientRequest { within, ..ClientRequest::get("/v1/certs/ca") };
-        let (status, reply) = self.send(base, ask).map_err(|error| silent(base, &error))?;
-        if status == 503 {
-            return Err(CliError::answered(&error_of(status, &reply.body)));
+        let ask = request("GET", "/v1/certs/ca").timeout(within);
+        let reply = self.send(base, &ask).map_err(|error| silent(base, &error))?;
+        if reply.status().as_u16() == 503 {
+            return Err(CliError::answered(&error_of(503, reply.body())));
         }
-        let found = cluster_named(&String::from_utf8_lossy(&reply.body)).ok();
+        let found = cluster_named(&String::from_utf8_lossy(reply.body())).ok();
         if found == Some(cluster) {
             self.own.lock().push(base.to_owned());
             return Ok(());

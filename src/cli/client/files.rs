@@ -1,0 +1,79 @@
+//! Routes for a user's files.
+
+use std::time::Duration;
+
+use super::ClusterClient;
+use super::file_name::FileName;
+use super::request::request;
+use super::streaming::BodySource;
+use super::transport::IncomingReply;
+use crate::api::calls::DeletedView;
+use crate::api::files::{FileView, FilesView, UsageView};
+use crate::api::times::moment;
+use crate::cli::exit::CliResult;
+use crate::wire::tar::TarMember;
+
+/// Directory entries per page.
+const PAGE: usize = 10_000;
+/// Timeout for a change that may affect many files.
+const LONG: Duration = Duration::from_secs(3600);
+
+impl ClusterClient {
+    /// Returns metadata. A symbolic link is followed only if the path ends with a slash.
+    pub fn file_info(&self, path: &FileName) -> CliResult<FileView> {
+        self.json(request("GET", path.url()).query("info"))
+    }
+
+    pub fn file_usage(&self, path: &FileName) -> CliResult<UsageView> {
+        self.json(request("GET", path.url()).query("usage"))
+    }
+
+    /// Lists one page of a directory. `after` is empty for the first page.
+    pub fn list_files(&self, path: &FileName, after: &str) -> CliResult<FilesView> {
+        self.json(request("GET", path.url()).param("most", [PAGE]).param("after", [after]))
+    }
+
+    pub fn download_file(&self, path: &FileName) -> CliResult<IncomingReply> {
+        self.transfer(request("GET", path.url()), BodySource::Nothing)
+    }
+
+    /// Downloads a file or a directory as a tar archive.
+    pub fn download_archive(&self, path: &FileName) -> CliResult<IncomingReply> {
+        self.transfer(request("GET", path.url()).query("pack"), BodySource::Nothing)
+    }
+
+    /// Uploads a file with the mode and time in `metadata`, and creates its parent directories.
+    pub fn upload_file(
+        &self,
+        path: &FileName,
+        source: BodySource,
+        metadata: Option<&TarMember>,
+    ) -> CliResult<FileView> {
+        let ask = request("PUT", path.url()).query("parents");
+        let ask = ask.param("mode", metadata.map(|member| format!("{:o}", member.mode)));
+        self.transfer_json(ask.list("modified", metadata.map(|file| moment(file.modified))), source)
+    }
+
+    /// Unpacks a tar archive into a directory, which is created if necessary.
+    pub fn upload_archive(&self, path: &FileName, archive: &[u8]) -> CliResult<UsageView> {
+        self.json(request("PUT", path.url()).query("unpack&parents").body(archive).timeout(LONG))
+    }
+
+    pub fn create_directory(&self, path: &FileName, parents: bool) -> CliResult<FileView> {
+        self.json(request("PUT", path.url()).query("folder").flag("parents", parents).timeout(LONG))
+    }
+
+    /// `to` is a path among the files of the same user.
+    pub fn rename_file(&self, path: &FileName, to: &str) -> CliResult<FileView> {
+        self.json(request("POST", path.url()).param("rename", [to]).timeout(LONG))
+    }
+
+    /// `to` is a path among the files of the same user.
+    pub fn copy_file(&self, path: &FileName, to: &str) -> CliResult<FileView> {
+        self.json(request("POST", path.url()).param("copy", [to]).timeout(LONG))
+    }
+
+    pub fn delete_file(&self, path: &FileName, recursive: bool) -> CliResult<DeletedView> {
+        self.json(request("DELETE", path.url()).flag("recursive", recursive).timeout(LONG))
+    }
+}

@@ -1,0 +1,151 @@
+//! The route that starts calls and MPI jobs.
+
+use std::time::Duration;
+
+use super::ClusterClient;
+use super::request::{ClientRequest, MARGIN, request};
+use super::transport::header;
+use crate::api::calls::{CALL_HEADER, NODE_HEADER, RESULT_HEADER, SubmittedView};
+use crate::cli::exit::{CliError, CliResult, ExitCodes};
+use crate::id::{FunctionKey, NodeId};
+use crate::jobs::{HostSpec, RankMapping};
+use crate::wire::function::PlacementPolicy;
+
+/// The options of a call. `detached`, `at` and `delay` are only for [`ClusterClient::submit`].
+#[derive(Default)]
+pub struct InvokeOptions<'a> {
+    pub detached: bool,
+    /// The start time, in RFC 3339 format.
+    pub at: Option<String>,
+    pub delay: Option<Duration>,
+    pub timeout: Option<Duration>,
+    pub policy: Option<PlacementPolicy>,
+    pub node: Option<NodeId>,
+    pub environment: Vec<(String, String)>,
+    pub args: &'a [String],
+}
+
+/// The options of an MPI job.
+pub struct MpiOptions<'a> {
+    pub ranks: u32,
+    pub map_by: Option<RankMapping>,
+    pub hosts: &'a [HostSpec],
+    pub tag_output: bool,
+    /// Whether more input follows with [`ClusterClient::send_stdin`].
+    pub has_more_stdin: bool,
+    pub timeout: Duration,
+    pub args: &'a [String],
+}
+
+/// The outcome of a call that returned a result.
+pub struct CallReply {
+    pub call: String,
+    pub node: String,
+    pub result: u8,
+    pub output: Vec<u8>,
+}
+
+/// A running call, with a stream of what it prints.
+pub struct CallStream {
+    pub call: String,
+    pub body: ureq::BodyReader<'static>,
+}
+
+impl ClusterClient {
+    /// Runs a call and waits for it. `deadline` is the time that the node allows the call.
+    pub fn invoke(
+        &self,
+        function: &FunctionKey,
+        options: &InvokeOptions<'_>,
+        input: &[u8],
+        deadline: Duration,
+    ) -> CliResult<CallReply> {
+        let reply = self.ask(options.request(function).body(input).timeout(deadline + MARGIN))?;
+        Ok(CallReply {
+            call: header(&reply, CALL_HEADER).to_owned(),
+            node: header(&reply, NODE_HEADER).to_owned(),
+            result: header(&reply, RESULT_HEADER).parse().map_err(|_| missing(RESULT_HEADER))?,
+            output: reply.into_body(),
+        })
+    }
+
+    /// Like [`Self::invoke`], but returns as soon as the call has an id.
+    pub fn invoke_streamed(
+        &self,
+        function: &FunctionKey,
+        options: &InvokeOptions<'_>,
+        input: &[u8],
+        deadline: Duration,
+    ) -> CliResult<CallStream> {
+        self.stream(options.request(function).body(input), deadline)
+    }
+
+    /// Submits a durable call without waiting for it.
+    pub fn submit(
+        &self,
+        function: &FunctionKey,
+        options: &InvokeOptions<'_>,
+        input: &[u8],
+    ) -> CliResult<SubmittedView> {
+        self.json(options.request(function).body(input))
+    }
+
+    pub fn start_job(
+        &self,
+        function: &FunctionKey,
+        options: &MpiOptions<'_>,
+        input: &[u8],
+    ) -> CliResult<CallStream> {
+        self.stream(options.request(function).body(input), options.timeout)
+    }
+
+    /// Returns the URL at which other HTTP clients can invoke a function.
+    pub fn invoke_url(&self, function: &FunctionKey) -> Option<String> {
+        self.in_turn().next().map(|base| format!("{base}{}", invocation(function).path))
+    }
+
+    fn stream(&self, ask: ClientRequest<'_>, deadline: Duration) -> CliResult<CallStream> {
+        let reply = self.open(ask.query("stream").timeout(deadline + MARGIN))?;
+        let call = header(&reply, CALL_HEADER).to_owned();
+        if call.is_empty() {
+            return Err(missing(CALL_HEADER));
+        }
+        Ok(CallStream { call, body: reply.into_body().into_reader() })
+    }
+}
+
+impl InvokeOptions<'_> {
+    pub(super) fn request<'b>(&self, function: &FunctionKey) -> ClientRequest<'b> {
+        invocation(function)
+            .flag("async", self.detached)
+            .param("at", self.at.as_ref())
+            .duration("in", self.delay)
+            .duration("timeout", self.timeout)
+            .param("policy", self.policy)
+            .param("node", self.node)
+            .param("env", self.environment.iter().map(|(name, value)| format!("{name}={value}")))
+            .param("arg", self.args)
+    }
+}
+
+impl MpiOptions<'_> {
+    pub(super) fn request<'b>(&self, function: &FunctionKey) -> ClientRequest<'b> {
+        invocation(function)
+            .param("mpi", [self.ranks])
+            .param("map_by", self.map_by)
+            .list("hosts", self.hosts)
+            .flag("tag_output", self.tag_output)
+            .flag("stdin", self.has_more_stdin)
+            .duration("timeout", Some(self.timeout))
+            .param("arg", self.args)
+    }
+}
+
+fn invocation<'a>(function: &FunctionKey) -> ClientRequest<'a> {
+    request("POST", format!("/v1/functions/{function}/invoke"))
+}
+
+fn missing(name: &str) -> CliError {
+    let message = format!("the answer has no header {name}: is this a faasm node?");
+    CliError::new(ExitCodes::Unreachable, message)
+}

@@ -1,0 +1,79 @@
+//! Routes for running MPI jobs: their stdin, their files and lazy uploads.
+
+use std::path::Path;
+use std::time::Duration;
+
+use super::ClusterClient;
+use super::request::{MARGIN, request};
+use super::streaming::BodySource;
+use super::transport::IncomingReply;
+use crate::api::calls::StdinView;
+use crate::api::files::{JobFilesView, WantedView};
+use crate::api::monitor::SpansView;
+use crate::api::query::encode;
+use crate::cli::exit::CliResult;
+use crate::id::BlobHash;
+use crate::wire::late::LatePart;
+
+impl ClusterClient {
+    pub fn jobs(&self, limit: usize) -> CliResult<SpansView> {
+        self.json(request("GET", format!("/v1/jobs?limit={limit}")))
+    }
+
+    /// Sends input for rank 0 from offset `at`; `end` closes it. The job may accept only a prefix.
+    pub fn send_stdin(&self, call: &str, at: u64, bytes: &[u8], end: bool) -> CliResult<StdinView> {
+        let ask = request("PUT", format!("/v1/calls/{call}/stdin?at={at}"));
+        self.json(ask.flag("end", end).body(bytes))
+    }
+
+    /// Lists the files that the ranks wrote, optionally only since an earlier listing.
+    pub fn job_files(&self, call: &str, since: Option<u64>) -> CliResult<JobFilesView> {
+        self.json(request("GET", format!("/v1/calls/{call}/files")).param("since", since))
+    }
+
+    pub fn read_job_file(&self, call: &str, path: &Path) -> CliResult<Vec<u8>> {
+        Ok(self.ask(request("GET", file_url(call, path)))?.into_body())
+    }
+
+    pub fn download_job_file(&self, call: &str, path: &Path) -> CliResult<IncomingReply> {
+        self.transfer(request("GET", file_url(call, path)), BodySource::Nothing)
+    }
+
+    pub fn put_job_file(&self, call: &str, path: &Path, content: &[u8]) -> CliResult<()> {
+        self.ask(request("PUT", file_url(call, path)).query("parents").body(content)).map(drop)
+    }
+
+    pub fn delete_job_file(&self, call: &str, path: &Path) -> CliResult<()> {
+        self.ask(request("DELETE", file_url(call, path))).map(drop)
+    }
+
+    /// Waits up to `wait` for ranks to need parts of files that have not been uploaded yet.
+    pub fn wanted_parts(&self, call: &str, wait: Duration) -> CliResult<WantedView> {
+        let ask = request("GET", format!("/v1/calls/{call}/wanted")).duration("wait", Some(wait));
+        self.json(ask.timeout(wait + MARGIN))
+    }
+
+    /// Offers a part by its hash. The response lists the part unless the cluster has it cached.
+    pub fn offer_part(&self, call: &str, part: LatePart, hash: BlobHash) -> CliResult<WantedView> {
+        self.json(request("POST", format!("/v1/calls/{call}/wanted/{part}?hash={hash}")))
+    }
+
+    /// Uploads a part. With `keep`, the cluster caches it for later jobs.
+    pub fn put_part(
+        &self,
+        call: &str,
+        part: LatePart,
+        bytes: &[u8],
+        keep: bool,
+    ) -> CliResult<WantedView> {
+        let ask = request("PUT", format!("/v1/calls/{call}/wanted/{part}"));
+        self.json(ask.flag("keep", keep).body(bytes))
+    }
+}
+
+pub fn file_url(call: &str, path: &Path) -> String {
+    let parts = path.to_string_lossy();
+    let parts =
+        parts.split('/').filter(|part| !part.is_empty()).map(|part| format!("/{}", encode(part)));
+    format!("/v1/calls/{call}/files{}", parts.collect::<String>())
+}

@@ -1,0 +1,86 @@
+//! Routes for nodes: health, membership, join tokens and certificates.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::ClusterClient;
+use super::request::request;
+use crate::api::calls::NodesView;
+use crate::api::certs::{CertsView, RotatedView};
+use crate::api::nodes::{
+    ChangedView, JoinAnswer, JoinRequest, NewTokenView, RevokedView, SelfView, TokenRequest,
+    TokensView,
+};
+use crate::api::query::encode;
+use crate::cli::exit::{CliError, CliResult};
+use crate::id::NodeId;
+
+impl ClusterClient {
+    /// Succeeds if any node is running.
+    pub fn check_health(&self) -> CliResult<()> {
+        self.ask(request("GET", "/healthz")).map(drop)
+    }
+
+    /// Succeeds if any node accepts calls.
+    pub fn check_ready(&self) -> CliResult<()> {
+        self.ask(request("GET", "/readyz")).map(drop)
+    }
+
+    pub fn nodes(&self) -> CliResult<NodesView> {
+        self.json(request("GET", "/v1/nodes"))
+    }
+
+    /// `T` is `ClusterUsageView`, or `serde_json::Value` to keep fields that this version does not know.
+    pub fn node_usage<T: DeserializeOwned>(&self) -> CliResult<T> {
+        self.json(request("GET", "/v1/nodes/usage"))
+    }
+
+    /// Asks the node at the address `http` what still depends on it.
+    pub fn drain_status(&self, http: &str) -> CliResult<SelfView> {
+        self.json_at(http, request("GET", "/v1/nodes/self"))
+    }
+
+    pub fn set_draining(&self, node: NodeId, draining: bool) -> CliResult<ChangedView> {
+        let method = if draining { "PUT" } else { "DELETE" };
+        self.json(request(method, format!("/v1/nodes/{node}/drain")))
+    }
+
+    pub fn remove_node(&self, node: NodeId, force: bool) -> CliResult<ChangedView> {
+        self.json(request("DELETE", format!("/v1/nodes/{node}")).flag("force", force))
+    }
+
+    pub fn join(&self, node: &JoinRequest) -> CliResult<JoinAnswer> {
+        self.json(request("POST", "/v1/nodes/join").body(&to_json(node)?))
+    }
+
+    pub fn join_tokens(&self) -> CliResult<TokensView> {
+        self.json(request("GET", "/v1/nodes/tokens"))
+    }
+
+    pub fn create_join_token(&self, token: &TokenRequest) -> CliResult<NewTokenView> {
+        self.json(request("POST", "/v1/nodes/tokens").body(&to_json(token)?))
+    }
+
+    pub fn revoke_join_token(&self, name: &str) -> CliResult<RevokedView> {
+        self.json(request("DELETE", format!("/v1/nodes/tokens/{}", encode(name))))
+    }
+
+    pub fn certs(&self) -> CliResult<CertsView> {
+        self.json(request("GET", "/v1/certs"))
+    }
+
+    /// Returns the trusted CA certificates in PEM format, without validating them.
+    pub fn ca_certs(&self) -> CliResult<Vec<u8>> {
+        Ok(self.ask(request("GET", "/v1/certs/ca"))?.into_body())
+    }
+
+    /// With `authority`, also replaces the CA. `finish` completes that without the nodes that are down.
+    pub fn rotate_certs(&self, authority: bool, finish: bool) -> CliResult<RotatedView> {
+        let ask = request("POST", "/v1/certs/rotate");
+        self.json(ask.flag("authority", authority).flag("finish", finish))
+    }
+}
+
+fn to_json(body: &impl Serialize) -> CliResult<Vec<u8>> {
+    serde_json::to_vec(body).map_err(|error| CliError::local(error.to_string()))
+}

@@ -1,0 +1,76 @@
+//! Builds requests and their query strings.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use crate::api::query::encode;
+
+/// Default timeout for a response to begin.
+pub const ANSWER: Duration = Duration::from_secs(30);
+/// Added to the timeout of a request that asks the node to wait.
+pub const MARGIN: Duration = Duration::from_secs(10);
+
+/// A request that is not yet addressed to a node.
+pub struct ClientRequest<'a> {
+    pub method: &'static str,
+    /// The path and the query, percent-encoded.
+    pub path: String,
+    pub body: &'a [u8],
+    /// Timeout for the response to begin.
+    pub timeout: Duration,
+    /// Headers other than the token.
+    pub headers: Vec<(&'static str, String)>,
+}
+
+/// Creates a request with an empty body and the default timeout.
+pub fn request<'a>(method: &'static str, path: impl Into<String>) -> ClientRequest<'a> {
+    ClientRequest { method, path: path.into(), body: &[], timeout: ANSWER, headers: Vec::new() }
+}
+
+impl<'a> ClientRequest<'a> {
+    pub fn body(self, body: &'a [u8]) -> Self {
+        Self { body, ..self }
+    }
+
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    pub fn header(mut self, name: &'static str, value: Option<String>) -> Self {
+        self.headers.extend(value.map(|value| (name, value)));
+        self
+    }
+
+    /// Appends text that is already encoded to the query, unless it is empty.
+    pub fn query(mut self, text: &str) -> Self {
+        if !text.is_empty() {
+            let separator = if self.path.contains('?') { '&' } else { '?' };
+            self.path.push(separator);
+            self.path.push_str(text);
+        }
+        self
+    }
+
+    /// Appends a parameter without a value if `is_set`.
+    pub fn flag(self, name: &str, is_set: bool) -> Self {
+        if is_set { self.query(name) } else { self }
+    }
+
+    /// Appends the parameter once for each value, so `None` omits it. Values are percent-encoded.
+    pub fn param(self, name: &str, values: impl IntoIterator<Item = impl Display>) -> Self {
+        let pairs =
+            values.into_iter().map(|value| format!("{name}={}", encode(&value.to_string())));
+        pairs.fold(self, |request, pair| request.query(&pair))
+    }
+
+    /// Appends a duration in milliseconds.
+    pub fn duration(self, name: &str, value: Option<Duration>) -> Self {
+        self.param(name, value.map(|value| format!("{}ms", value.as_millis())))
+    }
+
+    /// Appends a comma-separated list of identifiers, which need no encoding, unless it is empty.
+    pub fn list(self, name: &str, items: impl IntoIterator<Item = impl Display>) -> Self {
+        let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
+        self.flag(&format!("{name}={}", items.join(",")), !items.is_empty())
+    }
+}

@@ -1,0 +1,37 @@
+//! Routes for schedules.
+
+use std::time::Duration;
+
+use super::ClusterClient;
+use super::request::request;
+use crate::api::calls::{DeletedView, ScheduleView, SchedulesView};
+use crate::cli::exit::CliResult;
+use crate::id::{FunctionKey, Name};
+
+/// A schedule to create or replace. It belongs to the user who owns the function.
+pub struct NewSchedule<'a> {
+    pub name: &'a Name,
+    pub cron: &'a str,
+    pub zone: &'a str,
+    pub function: &'a FunctionKey,
+    /// The timeout of each call.
+    pub timeout: Option<Duration>,
+    pub args: &'a [String],
+}
+
+impl ClusterClient {
+    pub fn schedules(&self, user: Option<&Name>, after: Option<&str>) -> CliResult<SchedulesView> {
+        self.json(request("GET", "/v1/schedules").param("user", user).param("after", after))
+    }
+
+    pub fn put_schedule(&self, new: &NewSchedule<'_>, input: &[u8]) -> CliResult<ScheduleView> {
+        let ask = request("PUT", format!("/v1/schedules/{}/{}", new.function.user, new.name));
+        let ask = ask.param("cron", [new.cron]).param("zone", [new.zone]);
+        let ask = ask.param("function", [&new.function.name]).duration("timeout", new.timeout);
+        self.json(ask.param("arg", new.args).body(input))
+    }
+
+    pub fn delete_schedule(&self, schedule: &FunctionKey) -> CliResult<DeletedView> {
+        self.json(request("DELETE", format!("/v1/schedules/{schedule}")))
+    }
+}

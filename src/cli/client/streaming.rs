@@ -1,0 +1,169 @@
+//! Sends requests whose bodies may have any size, without buffering them in memory.
+
+use std::fs::File;
+use std::io::{self, IsTerminal, Read};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use ureq::SendBody;
+
+use super::ClusterClient;
+use super::request::ClientRequest;
+use super::transport::{IncomingReply, LARGE_BODY, error_of, header, not_sent, silent, unreadable};
+use crate::cli::exit::{CliError, CliResult, ExitCodes};
+use crate::cli::progress::Progress;
+
+/// Longest time until an answer begins, behind the request's last byte: the node's own bounds.
+const ANSWER: Duration = Duration::from_secs(90);
+/// Longest time for a body either way; the nodes end what is slower than they allow long before.
+const TRANSFER: Duration = Duration::from_secs(24 * 3600);
+/// Most of an error's body that is read.
+const MAX_ERROR: u64 = 1 << 16;
+
+/// Where a body comes from.
+#[derive(Debug, Clone)]
+pub enum BodySource {
+    /// There is none.
+    Nothing,
+    /// A file.
+    File(PathBuf),
+    /// A file whose bytes count to a larger transfer.
+    Shown(PathBuf, Progress),
+    /// Standard input, which is read once.
+    Stdin,
+}
+
+impl BodySource {
+    /// A file by its name; `-` is standard input.
+    pub fn named(path: &Path) -> Self {
+        match path.as_os_str() == "-" {
+            true => Self::Stdin,
+            false => Self::File(path.to_owned()),
+        }
+    }
+}
+
+impl ClusterClient {
+    /// Like [`Self::transfer`], but parses the response as JSON.
+    pub(super) fn transfer_json<T: DeserializeOwned>(
+        &self,
+        ask: ClientRequest<'_>,
+        source: BodySource,
+    ) -> CliResult<T> {
+        self.transfer(ask, source)?.body_mut().read_json().map_err(unreadable)
+    }
+
+    /// Asks the nodes in turn, as [`ClusterClient::ask`] does. A body is sent to another node only if the
+    /// first surely did not carry the request out. The body and the timeout of `ask` are not used.
+    pub(super) fn transfer(
+        &self,
+        ask: ClientRequest<'_>,
+        source: BodySource,
+    ) -> CliResult<IncomingReply> {
+        let mut last = None;
+        for base in self.in_turn() {
+            match self.transfer_at(base, &ask, &source)? {
+                Ok(coming) => return Ok(coming),
+                Err(error) => last = Some(error),
+            }
+        }
+        Err(match last {
+            Some(error) if error.exit == ExitCodes::Refused => error,
+            Some(error) => CliError::new(error.exit, format!("{error}; {}", self.hint)),
+            None => CliError::new(ExitCodes::Unreachable, "the cluster has no nodes"),
+        })
+    }
+
+    /// Asks one node. The inner error is one that another node may not have.
+    fn transfer_at(
+        &self,
+        base: &str,
+        ask: &ClientRequest<'_>,
+        source: &BodySource,
+    ) -> CliResult<Result<IncomingReply, CliError>> {
+        if let Err(error) = self.check_whose(base, ANSWER) {
+            return Ok(Err(error));
+        }
+        let mut request = self.head(base, ask);
+        let from_begin = ask
+            .headers
+            .iter()
+            .any(|(name, value)| *name == "range" && value.starts_with("bytes=0-"));
+        let mut repeatable = true;
+        let body = match source {
+            BodySource::Nothing => SendBody::none(),
+            BodySource::Stdin => {
+                repeatable = false;
+                // A bar would overwrite what is typed.
+                match io::stdin().is_terminal() {
+                    true => SendBody::from_owned_reader(io::stdin()),
+                    false => SendBody::from_owned_reader(
+                        Progress::bytes("sending", 0).reader(io::stdin()),
+                    ),
+                }
+            }
+            BodySource::File(path) | BodySource::Shown(path, _) => {
+                let failed = |error| CliError::file(path, &error);
+                let file = File::open(path).map_err(failed)?;
+                let about = file.metadata().map_err(failed)?;
+                if about.is_dir() {
+                    return Err(failed(io::ErrorKind::IsADirectory.into()));
+                }
+                // A pipe has no length and is read once; some files of the kernel say 0.
+                repeatable = about.is_file();
+                if repeatable && about.len() > 0 {
+                    request = request.header("content-length", about.len());
+                }
+                if about.len() >= LARGE_BODY {
+                    request = request.header("expect", "100-continue");
+                }
+                let progress = match source {
+                    BodySource::Shown(_, progress) => progress.clone(),
+                    _ => Progress::bytes(format!("sending {}", path.display()), about.len()),
+                };
+                SendBody::from_owned_reader(progress.reader(file))
+            }
+        };
+        let request = request.body(body).map_err(|error| CliError::local(error.to_string()))?;
+        let request = self
+            .agent
+            .configure_request(request)
+            .timeout_recv_response(Some(ANSWER))
+            .timeout_send_body(Some(TRANSFER))
+            .timeout_recv_body(Some(TRANSFER))
+            .allow_non_standard_methods(true)
+            .build();
+        let _waiting = repeatable.then(|| self.waiting(base));
+        match self.agent.run(request) {
+            Ok(coming) if coming.status().is_success() => Ok(Ok(coming)),
+            // The first bytes of a value that has none.
+            Ok(coming) if from_begin && header(&coming, "content-range") == "bytes */0" => {
+                Ok(Ok(http::Response::new(ureq::Body::builder().data(Vec::new()))))
+            }
+            Ok(coming) => {
+                let error = refused(coming);
+                let again = error.1 == 503 && repeatable;
+                if again { Ok(Err(error.0)) } else { Err(error.0) }
+            }
+            Err(error) => {
+                let told = silent(base, &error);
+                let again = not_sent(&error) || ask.method == "GET";
+                if again { Ok(Err(told)) } else { Err(told) }
+            }
+        }
+    }
+}
+
+/// An answer that is no success, and its status.
+fn refused(mut coming: IncomingReply) -> (CliError, u16) {
+    let status = coming.status().as_u16();
+    if status == 304 {
+        let message = "the value is still what --if-none-match names: it was not sent";
+        return (CliError::new(ExitCodes::Refused, message), status);
+    }
+    let mut body = Vec::new();
+    // What cannot be read is as good as empty: the status is told in any case.
+    let _read = coming.body_mut().as_reader().take(MAX_ERROR).read_to_end(&mut body);
+    (CliError::answered(&error_of(status, &body)), status)
+}

@@ -1,0 +1,75 @@
+//! Routes for users and their tokens.
+
+use std::time::Duration;
+
+use super::ClusterClient;
+use super::request::{ClientRequest, request};
+use crate::api::calls::DeletedView;
+use crate::api::query::encode;
+use crate::api::users::{NewTokenView, UserView, UsersView, WhoamiView};
+use crate::cli::exit::CliResult;
+use crate::id::Name;
+use crate::wire::users::UserRole;
+
+/// The role and the limits of a user. A field that is not set keeps its current or default value.
+pub struct UserOptions<'a> {
+    pub role: Option<UserRole>,
+    pub functions: Option<u32>,
+    pub bytes: Option<u64>,
+    pub running: Option<u32>,
+    pub requests: Option<u32>,
+    pub network: &'a [String],
+}
+
+impl ClusterClient {
+    pub fn whoami(&self) -> CliResult<WhoamiView> {
+        self.json(request("GET", "/v1/whoami"))
+    }
+
+    pub fn users(&self) -> CliResult<UsersView> {
+        self.json(request("GET", "/v1/users"))
+    }
+
+    /// Creates a user and returns its first token.
+    pub fn add_user(&self, user: &Name, limits: &UserOptions<'_>) -> CliResult<NewTokenView> {
+        self.json(limits.request("PUT", user))
+    }
+
+    pub fn update_user(&self, user: &Name, limits: &UserOptions<'_>) -> CliResult<UserView> {
+        self.json(limits.request("PATCH", user))
+    }
+
+    pub fn remove_user(&self, user: &Name) -> CliResult<DeletedView> {
+        self.json(request("DELETE", format!("/v1/users/{user}")))
+    }
+
+    pub fn create_token(
+        &self,
+        user: &Name,
+        label: &str,
+        expires: Option<Duration>,
+    ) -> CliResult<NewTokenView> {
+        let ask = request("POST", format!("/v1/users/{user}/tokens"));
+        self.json(ask.param("label", [label]).duration("expires", expires))
+    }
+
+    pub fn revoke_token(&self, user: &Name, id: &str) -> CliResult<DeletedView> {
+        self.json(request("DELETE", format!("/v1/users/{user}/tokens/{}", encode(id))))
+    }
+
+    pub fn revoke_all_tokens(&self, user: &Name) -> CliResult<DeletedView> {
+        self.json(request("DELETE", format!("/v1/users/{user}/tokens")))
+    }
+}
+
+impl UserOptions<'_> {
+    pub(super) fn request(&self, method: &'static str, user: &Name) -> ClientRequest<'static> {
+        request(method, format!("/v1/users/{user}"))
+            .param("role", self.role)
+            .param("functions", self.functions)
+            .param("bytes", self.bytes)
+            .param("running", self.running)
+            .param("requests", self.requests)
+            .param("net", (!self.network.is_empty()).then(|| self.network.join(",")))
+    }
+}
