@@ -157,10 +157,7 @@ pub fn status(globals: &GlobalArgs, args: &StatusArgs) -> Result<(), CliError> {
         }
     };
     drop(waiting);
-    match globals.json {
-        true => out::json(&record),
-        false => out::line(describe(&record)),
-    }
+    out::report(globals, &record, describe(&record))
 }
 
 /// Prints a call's output.
@@ -217,10 +214,7 @@ pub fn cancel(globals: &GlobalArgs, args: &CancelArgs) -> Result<(), CliError> {
 /// Runs a call again that failed.
 pub fn retry(globals: &GlobalArgs, args: &RetryArgs) -> Result<(), CliError> {
     let again = ClusterClient::find(globals)?.retry_call(args.call)?;
-    match globals.json {
-        true => out::json(&again),
-        false => out::line(again.call),
-    }
+    out::report(globals, &again, &again.call)
 }
 
 /// Lists calls.

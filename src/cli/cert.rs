@@ -16,6 +16,7 @@ use super::progress::Progress;
 use super::table::{TextTable, or_dash, yes_no};
 use super::{GlobalArgs, out, secret};
 use crate::api::certs::{CertView, CertsView};
+use crate::api::times::moment;
 use crate::config::units::{UnitError, parse_duration};
 use crate::id::{ClusterId, NodeId};
 use crate::net::{CertificateAuthority, IdentityError};
@@ -135,14 +136,14 @@ pub fn run(globals: &GlobalArgs, args: &CertArgs) -> Result<(), CliError> {
             issue(dir, *node, ip, out)?;
             let view = IssueView { node: node.to_string(), dir: out.clone() };
             let text = format!("made the certificate of {node} in {}", out.display());
-            if globals.json { out::json(&view) } else { out::line(text) }
+            out::report(globals, &view, text)
         }
         CertCommand::Rotate { authority, finish, timeout } => {
             rotate(globals, *authority, *finish, *timeout)
         }
         CertCommand::Ls => {
             let view = ClusterClient::find(globals)?.certs()?;
-            if globals.json { out::json(&view) } else { out::line(listing(&view)) }
+            out::report(globals, &view, listing(&view))
         }
         CertCommand::Ca => {
             let pem = ClusterClient::find(globals)?.ca_certs()?;
@@ -166,7 +167,7 @@ fn init(globals: &GlobalArgs, dir: &Path) -> Result<(), CliError> {
     );
     let view =
         InitView { cluster: cluster.to_string(), admin_token_hash: hash, dir: dir.to_owned() };
-    if globals.json { out::json(&view) } else { out::line(text) }
+    out::report(globals, &view, text)
 }
 
 /// How often the nodes are looked at while they follow.
@@ -195,7 +196,7 @@ fn rotate(
                 text +=
                     &format!("\nopen join tokens are void now\n{}", super::hint::pasteable(&kept));
             }
-            return if globals.json { out::json(&view) } else { out::line(text) };
+            return out::report(globals, &view, text);
         }
         progress.say(format!("waiting for new certificates on {}", behind.join(", ")));
         if Instant::now() >= until || interrupt.wait(LOOK) {
@@ -255,21 +256,9 @@ fn listing(view: &CertsView) -> String {
     format!("{table}\n\n{authority}")
 }
 
-/// Seconds since 1970 as a time of the day in UTC, as in `2026-01-31T12:00:00Z`.
+/// Formats Unix time in UTC, as in `2026-01-31T12:00:00Z`.
 fn clock(seconds: u64) -> String {
-    let (days, rest) = (seconds / 86_400, seconds % 86_400);
-    // The calendar repeats every 400 years, of 146,097 days; years begin in March here, so that a
-    // leap day is the last of its year.
-    let days = days + 719_468;
-    let (era, day) = (days / 146_097, days % 146_097);
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let month = if month < 10 { month + 3 } else { month - 9 };
-    let year = era * 400 + year + u64::from(month <= 2);
-    let (hour, minute, second) = (rest / 3_600, rest / 60 % 60, rest % 60);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
+    format!("{:.19}Z", moment(seconds.saturating_mul(1_000_000_000)))
 }
 
 /// Makes the authority of a cluster in `dir`, which must not have one.

@@ -1,11 +1,11 @@
 //! Following a call that runs: what it prints, what it waits for, how it ends.
 
 use std::io::Read;
-use std::sync::mpsc;
 use std::time::Duration;
 
 use super::client::{ClusterClient, MARGIN};
 use super::exit::CliError;
+use super::input;
 use super::progress::Progress;
 use crate::api::calls::CallView;
 
@@ -30,22 +30,10 @@ pub enum PrintEnd {
 /// Prints a body as it comes. It is read on while nobody takes what is printed, as when a pager waits: a
 /// node ends the call of a client that stops reading. `write` returns whether anybody still reads.
 pub fn print(
-    mut body: impl Read + Send + 'static,
+    body: impl Read + Send + 'static,
     mut write: impl FnMut(&[u8]) -> Result<bool, CliError>,
 ) -> Result<PrintEnd, CliError> {
-    let (reads, prints) = mpsc::sync_channel(WAITING);
-    std::thread::spawn(move || {
-        loop {
-            let mut piece = vec![0; PIECE];
-            let read = body.read(&mut piece);
-            let over = !matches!(read, Ok(1..));
-            piece.truncate(*read.as_ref().unwrap_or(&0));
-            if reads.send(read.map(|_| piece)).is_err() || over {
-                return;
-            }
-        }
-    });
-    for read in prints {
+    for read in input::read_ahead(body, PIECE, WAITING) {
         match read {
             Ok(piece) if piece.is_empty() => return Ok(PrintEnd::Whole),
             Ok(piece) if write(&piece)? => {}

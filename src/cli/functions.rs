@@ -36,19 +36,13 @@ pub fn list(globals: &GlobalArgs, args: &FunctionsArgs) -> Result<(), CliError> 
     let user = args.user.as_deref().map(Name::new).transpose();
     let user = user.map_err(|error| CliError::new(ExitCodes::Usage, error.to_string()))?;
     let functions = ClusterClient::find(globals)?.functions(user.as_ref())?;
-    match globals.json {
-        true => out::json(&functions),
-        false => out::line(table(&functions)),
-    }
+    out::report(globals, &functions, table(&functions))
 }
 
 /// Removes a function.
 pub fn delete(globals: &GlobalArgs, args: &DeleteArgs) -> Result<(), CliError> {
     let deleted = ClusterClient::find(globals)?.delete_function(&args.function)?;
-    match globals.json {
-        true => out::json(&deleted),
-        false => out::line(format!("deleted {}", deleted.deleted)),
-    }
+    out::report(globals, &deleted, format!("deleted {}", deleted.deleted))
 }
 
 /// `NAME=value`, or `NAME` for the value that it has here.

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, Read, Seek};
 use std::os::fd::AsFd;
 use std::path::Path;
+use std::sync::mpsc::{self, Receiver};
 
 use super::exit::CliError;
 use super::table::size;
@@ -49,6 +50,28 @@ pub fn read_stream(from: impl Read) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     from.take(MAX_BLOB + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > MAX_BLOB { Err(too_large("this")) } else { Ok(bytes) }
+}
+
+/// Reads pieces of up to `size` bytes on a detached thread, at most `ahead` before the receiver. The
+/// last piece is empty or an error.
+pub fn read_ahead(
+    mut from: impl Read + Send + 'static,
+    size: usize,
+    ahead: usize,
+) -> Receiver<io::Result<Vec<u8>>> {
+    let (sender, receiver) = mpsc::sync_channel(ahead);
+    std::thread::spawn(move || {
+        loop {
+            let mut piece = vec![0; size];
+            let read = from.read(&mut piece);
+            let is_last = !matches!(read, Ok(1..));
+            piece.truncate(*read.as_ref().unwrap_or(&0));
+            if sender.send(read.map(|_| piece)).is_err() || is_last {
+                return;
+            }
+        }
+    });
+    receiver
 }
 
 fn too_large(what: &str) -> io::Error {

@@ -3,6 +3,7 @@
 //! Commands print what guests and other users wrote, so all that goes to a terminal passes an
 //! [`EscapeFilter`]. Pipes and files get the bytes unchanged.
 
+use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::sync::LazyLock;
 
@@ -10,8 +11,8 @@ use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::escapes::EscapeFilter;
-use super::exit::CliError;
-use super::{colour, hint, progress};
+use super::exit::{CliError, CliResult};
+use super::{GlobalArgs, colour, hint, progress};
 
 static STDOUT_FILTER: LazyLock<Mutex<EscapeFilter>> = LazyLock::new(Mutex::default);
 static STDERR_FILTER: LazyLock<Mutex<EscapeFilter>> = LazyLock::new(Mutex::default);
@@ -44,7 +45,7 @@ pub fn are_read(bytes: &[u8]) -> Result<bool, CliError> {
 }
 
 /// Writes a message to stderr, on a line of its own and with hints that can be pasted.
-pub fn note(text: impl std::fmt::Display) {
+pub fn note(text: impl Display) {
     // It may quote names and answers, which must not steer the terminal.
     let is_unsafe = |c: char| c.is_control() && c != '\n' && c != '\t';
     let text = hint::pasteable(&text.to_string()).replace(is_unsafe, " ");
@@ -93,7 +94,7 @@ fn write(
 }
 
 /// Writes a line.
-pub fn line(text: impl std::fmt::Display) -> Result<(), CliError> {
+pub fn line(text: impl Display) -> Result<(), CliError> {
     bytes(format!("{text}\n").as_bytes())
 }
 
@@ -102,4 +103,9 @@ pub fn json<T: Serialize>(value: &T) -> Result<(), CliError> {
     let text = serde_json::to_string_pretty(value)
         .map_err(|error| CliError::local(format!("the output is no JSON: {error}")))?;
     line(text)
+}
+
+/// Writes the result of a command: `value` with `--json`, otherwise `text`.
+pub fn report(globals: &GlobalArgs, value: &impl Serialize, text: impl Display) -> CliResult<()> {
+    if globals.json { json(value) } else { line(text) }
 }

@@ -106,10 +106,7 @@ fn add(globals: &GlobalArgs, args: &AddArgs) -> Result<(), CliError> {
     let AddArgs { name, cron, zone, function, timeout, args, .. } = args;
     let schedule = NewSchedule { name, cron, zone, function, timeout: *timeout, args };
     let added = ClusterClient::find(globals)?.put_schedule(&schedule, &input)?;
-    match globals.json {
-        true => out::json(&added),
-        false => out::line(describe(&added)),
-    }
+    out::report(globals, &added, describe(&added))
 }
 
 /// Confirms a schedule with its next times, in its own zone if this machine knows that.
@@ -155,10 +152,7 @@ fn list(globals: &GlobalArgs, args: &LsArgs) -> Result<(), CliError> {
 
 fn remove(globals: &GlobalArgs, args: &RmArgs) -> Result<(), CliError> {
     let deleted = ClusterClient::find(globals)?.delete_schedule(&args.schedule)?;
-    match globals.json {
-        true => out::json(&deleted),
-        false => out::line(format!("deleted {}", deleted.deleted)),
-    }
+    out::report(globals, &deleted, format!("deleted {}", deleted.deleted))
 }
 
 fn due(of: &ScheduleView) -> String {

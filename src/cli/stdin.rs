@@ -1,9 +1,9 @@
 //! The stdin of a job: what is there when it begins goes with it, the rest when it comes.
 
-use std::io::{self, IsTerminal, Read};
+use std::io::{self, IsTerminal};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use super::client::{ANSWER, ClusterClient};
@@ -38,7 +38,7 @@ impl JobInput {
             Some(_) => input::named(None, file).map(all),
             // Who reads a terminal from the background is stopped.
             None if io::stdin().is_terminal() && !in_foreground() => Ok(all(Vec::new())),
-            None => Self::coming(pieces(io::stdin())),
+            None => Self::coming(input::read_ahead(io::stdin(), INLINE_MAX, AHEAD)),
         }
     }
 
@@ -97,23 +97,6 @@ fn has_ended(client: &ClusterClient, call: &str) -> bool {
     record.is_ok_and(|record| record.result.is_some() || record.error.is_some())
 }
 
-/// Reads on a thread of its own, which nobody can wake: it ends with the process.
-fn pieces(mut from: impl Read + Send + 'static) -> Receiver<io::Result<Vec<u8>>> {
-    let (says, heard) = mpsc::sync_channel(AHEAD);
-    std::thread::spawn(move || {
-        loop {
-            let mut piece = vec![0; INLINE_MAX];
-            let read = from.read(&mut piece);
-            let over = !matches!(read, Ok(1..));
-            piece.truncate(*read.as_ref().unwrap_or(&0));
-            if says.send(read.map(|_| piece)).is_err() || over {
-                return;
-            }
-        }
-    });
-    heard
-}
-
 /// Whether this process may read from its terminal: its group is the terminal's.
 fn in_foreground() -> bool {
     let about = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
@@ -125,6 +108,8 @@ fn in_foreground() -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::mpsc;
+
     use super::*;
 
     #[test]
@@ -136,7 +121,7 @@ mod tests {
         assert_eq!(stdin.begun, b"one two");
         says.send(Ok(b"three".to_vec())).unwrap();
         assert_eq!(stdin.rest.unwrap().0.recv().unwrap().unwrap(), b"three");
-        let all = JobInput::coming(pieces(&b"all"[..])).unwrap();
+        let all = JobInput::coming(input::read_ahead(&b"all"[..], INLINE_MAX, AHEAD)).unwrap();
         assert!(all.begun == b"all" && all.rest.is_none());
     }
 }

@@ -123,17 +123,17 @@ pub fn run(globals: &GlobalArgs, args: UserArgs) -> Result<(), CliError> {
         UserCliCommand::Add(args) => made(globals, client.add_user(&args.name, &limits(&args))?),
         UserCliCommand::Set(args) => {
             let user = client.update_user(&args.name, &limits(&args))?;
-            if globals.json { out::json(&user) } else { out::line(table(&[user])) }
+            out::report(globals, &user, table(std::slice::from_ref(&user)))
         }
         UserCliCommand::Rm { name } => deleted(globals, client.remove_user(&name)?, "removed user"),
         UserCliCommand::Token(args) => token(globals, &client, &args),
         UserCliCommand::Ls => {
             let users = client.users()?;
-            if globals.json { out::json(&users) } else { out::line(listing(&users.users)) }
+            out::report(globals, &users, listing(&users.users))
         }
         UserCliCommand::Whoami => {
             let me = client.whoami()?;
-            if globals.json { out::json(&me) } else { out::line(whoami(&me)) }
+            out::report(globals, &me, whoami(&me))
         }
     }
 }
@@ -150,7 +150,7 @@ fn token(globals: &GlobalArgs, client: &ClusterClient, args: &TokenArgs) -> Resu
 }
 
 fn deleted(globals: &GlobalArgs, view: DeletedView, done: &str) -> Result<(), CliError> {
-    if globals.json { out::json(&view) } else { out::line(format!("{done}: {}", view.deleted)) }
+    out::report(globals, &view, format!("{done}: {}", view.deleted))
 }
 
 /// Shows a new token: alone on stdout, so that a script can take it; the rest on stderr.

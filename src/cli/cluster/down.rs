@@ -80,13 +80,8 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> Result<(), CliErr
         let pid = running.as_ref().map(|running| running.pid);
         views.push(DownView { node: id.to_string(), pid, end });
     }
-    match globals.json {
-        true => out::json(&views)?,
-        false => {
-            let dir = layout.root().display();
-            out::line(format!("{}\n\nThe data stays in {dir}.", table(&views)))?;
-        }
-    }
+    let dir = layout.root().display();
+    out::report(globals, &views, format!("{}\n\nThe data stays in {dir}.", table(&views)))?;
     if let Some(view) = views.iter().find(|view| view.end == NodeEnd::Foreign) {
         return Err(CliError::local(format!(
             "{} was not started by `faasm cluster`: stop its `faasm node` where it runs",

@@ -13,7 +13,7 @@ use super::exit::{CliError, ExitCodes};
 use super::table::{TextTable, size};
 use super::transfer::save;
 use super::{GlobalArgs, hint, out};
-use crate::api::files::{FileView, FilesView};
+use crate::api::files::{FileView, FilesView, UsageView};
 
 /// Arguments of `faasm files`.
 #[derive(Debug, Args)]
@@ -165,15 +165,9 @@ pub fn run(globals: &GlobalArgs, args: FilesArgs) -> Result<(), CliError> {
         }
         FilesCliCommand::Put { paths } => {
             let sent = put::put(&client, &paths)?;
-            match globals.json {
-                true => out::json(&sent),
-                false => out::line(format!(
-                    "{} files with {} are in {}",
-                    sent.files,
-                    size(sent.bytes),
-                    paths.last().map_or("", String::as_str)
-                )),
-            }
+            let to = paths.last().map_or("", String::as_str);
+            let text = format!("{} files with {} are in {to}", sent.files, size(sent.bytes));
+            out::report(globals, &sent, text)
         }
         FilesCliCommand::Rm { paths, recursive, force } => {
             let gone = |error: &CliError| force && is(error, "FAASM_ENOENT");
@@ -214,16 +208,10 @@ pub fn run(globals: &GlobalArgs, args: FilesArgs) -> Result<(), CliError> {
         }
         FilesCliCommand::Du { path } => {
             let usage = client.file_usage(&path)?;
-            match globals.json {
-                true => out::json(&usage),
-                false => out::line(format!(
-                    "{} in {} files, {} folders and {} links",
-                    size(usage.bytes),
-                    usage.files,
-                    usage.folders,
-                    usage.links
-                )),
-            }
+            let UsageView { bytes, files, folders, links } = usage;
+            let text =
+                format!("{} in {files} files, {folders} folders and {links} links", size(bytes));
+            out::report(globals, &usage, text)
         }
         FilesCliCommand::Mkdir { paths, parents } => {
             paths.iter().try_for_each(|path| client.create_directory(path, parents).map(drop))
@@ -290,7 +278,7 @@ fn list(globals: &GlobalArgs, client: &ClusterClient, path: &FileName) -> Result
     let one = client.file_info(path)?;
     if !one.is_folder() {
         let one = FilesView { files: vec![one], next: None };
-        return if globals.json { out::json(&one) } else { out::line(table(&one.files)) };
+        return out::report(globals, &one, table(&one.files));
     }
     let mut all = FilesView { files: Vec::new(), next: None };
     loop {

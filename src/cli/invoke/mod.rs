@@ -89,10 +89,7 @@ pub fn run(globals: &GlobalArgs, args: &InvokeArgs) -> Result<u8, CliError> {
     }
     let options = InvokeOptions { detached, at, delay, ..options(&args.call)? };
     let submitted = client.submit(&args.function, &options, &read_input(&args.call)?)?;
-    match globals.json {
-        true => out::json(&submitted)?,
-        false => out::line(&submitted.call)?,
-    }
+    out::report(globals, &submitted, &submitted.call)?;
     if !args.call.quiet && std::io::stdout().is_terminal() && !globals.json {
         let call = submitted.call;
         out::note(format_args!("faasm: see `faasm logs -f {call}` and `faasm output {call}`"));

@@ -106,8 +106,5 @@ fn is_idle(state: &SelfView) -> bool {
 
 fn say(globals: &GlobalArgs, node: NodeId, state: &str) -> Result<(), CliError> {
     let view = ChangedView { node: node.to_string(), state: state.to_owned() };
-    match globals.json {
-        true => out::json(&view),
-        false => out::line(format!("{node} is {state}")),
-    }
+    out::report(globals, &view, format!("{node} is {state}"))
 }

@@ -110,17 +110,12 @@ pub fn run(globals: &GlobalArgs, args: &NodesArgs) -> Result<(), CliError> {
 /// Lists the nodes, as the first one that answers sees them.
 fn list(globals: &GlobalArgs) -> Result<(), CliError> {
     let nodes = ClusterClient::find(globals)?.nodes()?;
-    match globals.json {
-        true => out::json(&nodes),
-        false => {
-            let leader = or_dash(nodes.leader.as_ref());
-            let seen = format!(
-                "as {} sees them; leader {leader}, term {}, applied {}",
-                nodes.answered_by, nodes.term, nodes.applied
-            );
-            out::line(format!("{}\n\n{seen}", table(&nodes)))
-        }
-    }
+    let leader = or_dash(nodes.leader.as_ref());
+    let seen = format!(
+        "as {} sees them; leader {leader}, term {}, applied {}",
+        nodes.answered_by, nodes.term, nodes.applied
+    );
+    out::report(globals, &nodes, format!("{}\n\n{seen}", table(&nodes)))
 }
 
 fn table(view: &NodesView) -> TextTable {

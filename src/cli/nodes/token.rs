@@ -12,10 +12,7 @@ use crate::cli::{GlobalArgs, out};
 pub fn make(globals: &GlobalArgs, expires: Duration, uses: u32) -> Result<(), CliError> {
     let request = TokenRequest { expires_s: expires.as_secs(), uses };
     let view = ClusterClient::find(globals)?.create_join_token(&request)?;
-    match globals.json {
-        true => out::json(&view),
-        false => out::line(view.token),
-    }
+    out::report(globals, &view, &view.token)
 }
 
 /// Lists the open join tokens.

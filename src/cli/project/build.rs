@@ -40,14 +40,9 @@ pub fn run(globals: &GlobalArgs, args: &BuildArgs) -> Result<(), CliError> {
     let path = args.output.as_ref().unwrap_or(&project.module);
     std::fs::write(path, &module).map_err(|error| CliError::file(path, &error))?;
     let path = path.strip_prefix(here).unwrap_or(path).to_string_lossy();
-    match globals.json {
-        true => out::json(&serde_json::json!({ "module": path, "size": module.len() })),
-        false => out::line(format_args!(
-            "built {path}: {} in {:.1}s",
-            size(module.len() as u64),
-            begun.elapsed().as_secs_f64()
-        )),
-    }
+    let seconds = begun.elapsed().as_secs_f64();
+    let text = format!("built {path}: {} in {seconds:.1}s", size(module.len() as u64));
+    out::report(globals, &serde_json::json!({ "module": path, "size": module.len() }), text)
 }
 
 /// Builds a project, and returns its module. What the tools say goes to stderr.

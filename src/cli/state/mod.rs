@@ -168,27 +168,16 @@ pub fn run(globals: &GlobalArgs, args: StateArgs) -> Result<(), CliError> {
         StateCliCommand::Put { value, file, offset, conditions } => {
             let source = BodySource::named(&file);
             let view = client()?.put_value(&value.0, offset, source, conditions.versions())?;
-            match globals.json {
-                true => out::json(&view),
-                false => {
-                    let version = view.etag.trim_matches('"');
-                    out::line(format!("wrote {}: {}, version {version}", value.0, size(view.size)))
-                }
-            }
+            let (size, version) = (size(view.size), view.etag.trim_matches('"'));
+            out::report(globals, &view, format!("wrote {}: {size}, version {version}", value.0))
         }
         StateCliCommand::Rm { value, conditions } => {
             let gone = client()?.delete_value(&value.0, conditions.versions())?;
-            match globals.json {
-                true => out::json(&gone),
-                false => out::line(format!("deleted {}", gone.deleted)),
-            }
+            out::report(globals, &gone, format!("deleted {}", gone.deleted))
         }
         StateCliCommand::Info { value } => {
             let info = client()?.value_info(&value.0)?;
-            match globals.json {
-                true => out::json(&info),
-                false => out::line(tables::info(&info)),
-            }
+            out::report(globals, &info, tables::info(&info))
         }
     }
 }
@@ -215,10 +204,7 @@ fn list(
             break;
         }
     }
-    match globals.json {
-        true => out::json(&all),
-        false => out::line(tables::values(&all)),
-    }
+    out::report(globals, &all, tables::values(&all))
 }
 
 #[cfg(test)]

@@ -36,10 +36,7 @@ pub struct ShardsArgs {
 /// Lists locks.
 pub fn locks(globals: &GlobalArgs, args: &LocksArgs) -> Result<(), CliError> {
     let locks = ClusterClient::find(globals)?.locks(args.user.as_deref())?;
-    match globals.json {
-        true => out::json(&locks),
-        false => out::line(lock_table(&locks.locks)),
-    }
+    out::report(globals, &locks, lock_table(&locks.locks))
 }
 
 /// Lists shards.

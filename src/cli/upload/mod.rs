@@ -60,14 +60,8 @@ pub fn run(globals: &GlobalArgs, args: &UploadArgs) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
     let key = name.unwrap_or(project.name).key(&client)?;
     let function = request.send(&client, &key, &module)?;
-    match globals.json {
-        true => out::json(&function),
-        false => out::line(format!(
-            "uploaded {}: version {}, {}, {}",
-            function.function,
-            function.version,
-            size(function.size),
-            function.hash
-        )),
-    }
+    let (version, size) = (function.version, size(function.size));
+    let text =
+        format!("uploaded {}: version {version}, {size}, {}", function.function, function.hash);
+    out::report(globals, &function, text)
 }
