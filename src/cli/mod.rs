@@ -21,6 +21,7 @@ mod follow;
 mod functions;
 mod given;
 mod habits;
+mod help;
 mod hint;
 mod hosts;
 mod input;
@@ -57,7 +58,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use self::exit::{CliError, ExitCodes};
 use crate::api::calls::ErrorBody;
@@ -207,7 +208,8 @@ pub fn main() -> ExitCode {
 }
 
 fn parse(line: Vec<OsString>) -> Result<Cli, clap::Error> {
-    let cli = Cli::try_parse_from(&line)?;
+    let matches = help::grouped(Cli::command()).try_get_matches_from(&line)?;
+    let cli = Cli::from_arg_matches(&matches)?;
     match &cli.command {
         Command::Mpirun(args) => args.reordered(&line).map_or(Ok(cli), Cli::try_parse_from),
         _ => Ok(cli),

@@ -234,16 +234,14 @@ fn help_has_an_example_of_every_command_and_the_exit_codes() {
     for code in ["120", "121", "122", "123", "124", "125"] {
         assert!(help.contains(&format!("\n  {code}  ")), "no exit code {code} in\n{help}");
     }
-    let commands: Vec<&str> = help
-        .split("Commands:\n")
-        .nth(1)
-        .and_then(|rest| rest.split("\n\n").next())
-        .expect("a list of commands")
+    let (_, list) = help.split_once("\nCommands:\n").expect("help should list the commands");
+    let commands: Vec<&str> = list
         .lines()
-        .filter_map(|line| line.split_whitespace().next())
-        .filter(|name| *name != "help")
+        .take_while(|line| line.is_empty() || line.starts_with("  "))
+        .filter_map(|line| line.strip_prefix("  ")?.split(' ').next())
+        .filter(|name| name.starts_with(char::is_lowercase) && *name != "help")
         .collect();
-    assert!(commands.len() >= 13, "{commands:?}");
+    assert!(commands.len() >= 36, "{commands:?}");
     for command in commands {
         let help = ok(&["help", command]);
         assert!(help.contains("Example"), "{command}:\n{help}");
