@@ -9,13 +9,14 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 
 use super::authority;
-use super::client::{self, ClientRequest, ClusterClient};
+use super::client::ClusterClient;
 use super::cluster::interrupt::InterruptSignal;
 use super::exit::CliError;
 use super::progress::Progress;
 use super::table::{TextTable, or_dash, yes_no};
 use super::{GlobalArgs, out, secret};
-use crate::api::certs::{CertView, CertsView, RotatedView};
+use crate::api::certs::{CertView, CertsView};
+use crate::api::times::moment;
 use crate::config::units::{UnitError, parse_duration};
 use crate::id::{ClusterId, NodeId};
 use crate::net::{CertificateAuthority, IdentityError};
@@ -135,24 +136,18 @@ pub fn run(globals: &GlobalArgs, args: &CertArgs) -> Result<(), CliError> {
             issue(dir, *node, ip, out)?;
             let view = IssueView { node: node.to_string(), dir: out.clone() };
             let text = format!("made the certificate of {node} in {}", out.display());
-            if globals.json { out::json(&view) } else { out::line(text) }
+            out::report(globals, &view, text)
         }
         CertCommand::Rotate { authority, finish, timeout } => {
-            let flag = match (authority, finish) {
-                (true, _) => AUTHORITY,
-                (_, true) => "?finish",
-                _ => "",
-            };
-            rotate(globals, flag, *timeout)
+            rotate(globals, *authority, *finish, *timeout)
         }
         CertCommand::Ls => {
-            let view: CertsView =
-                ClusterClient::find(globals)?.json(ClientRequest::get("/v1/certs"))?;
-            if globals.json { out::json(&view) } else { out::line(listing(&view)) }
+            let view = ClusterClient::find(globals)?.certs()?;
+            out::report(globals, &view, listing(&view))
         }
         CertCommand::Ca => {
-            let reply = ClusterClient::find(globals)?.ask(ClientRequest::get("/v1/certs/ca"))?;
-            out::line(String::from_utf8_lossy(&reply.body).trim_end())
+            let pem = ClusterClient::find(globals)?.ca_certs()?;
+            out::line(String::from_utf8_lossy(&pem).trim_end())
         }
     }
 }
@@ -172,41 +167,36 @@ fn init(globals: &GlobalArgs, dir: &Path) -> Result<(), CliError> {
     );
     let view =
         InitView { cluster: cluster.to_string(), admin_token_hash: hash, dir: dir.to_owned() };
-    if globals.json { out::json(&view) } else { out::line(text) }
+    out::report(globals, &view, text)
 }
 
-/// Asks for a new authority.
-const AUTHORITY: &str = "?authority";
 /// How often the nodes are looked at while they follow.
 const LOOK: Duration = Duration::from_millis(200);
 
-fn rotate(globals: &GlobalArgs, flag: &str, timeout: Duration) -> Result<(), CliError> {
+fn rotate(
+    globals: &GlobalArgs,
+    new_ca: bool,
+    finish: bool,
+    timeout: Duration,
+) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
-    let path = format!("/v1/certs/rotate{flag}");
-    let ask = ClientRequest {
-        method: "POST",
-        path: &path,
-        body: &[],
-        within: client::ANSWER,
-        headers: &[],
-    };
-    let rotated: RotatedView = client.json(ask)?;
+    let rotated = client.rotate_certs(new_ca, finish)?;
     // At once: what this waits for may not come before it is interrupted.
     authority::keep_certificate(globals, &client)?;
     let until = Instant::now() + timeout;
     let interrupt = InterruptSignal::watch()?;
     let progress = Progress::step("replacing certificates");
     loop {
-        let view: CertsView = client.json(ClientRequest::get("/v1/certs"))?;
+        let view = client.certs()?;
         let behind = behind(&view, rotated.generation);
         if behind.is_empty() {
             let kept = authority::keep_all(globals, &client)?;
             let mut text = done_text(&view, rotated.generation);
-            if flag == AUTHORITY {
+            if new_ca {
                 text +=
                     &format!("\nopen join tokens are void now\n{}", super::hint::pasteable(&kept));
             }
-            return if globals.json { out::json(&view) } else { out::line(text) };
+            return out::report(globals, &view, text);
         }
         progress.say(format!("waiting for new certificates on {}", behind.join(", ")));
         if Instant::now() >= until || interrupt.wait(LOOK) {
@@ -266,21 +256,9 @@ fn listing(view: &CertsView) -> String {
     format!("{table}\n\n{authority}")
 }
 
-/// Seconds since 1970 as a time of the day in UTC, as in `2026-01-31T12:00:00Z`.
+/// Formats Unix time in UTC, as in `2026-01-31T12:00:00Z`.
 fn clock(seconds: u64) -> String {
-    let (days, rest) = (seconds / 86_400, seconds % 86_400);
-    // The calendar repeats every 400 years, of 146,097 days; years begin in March here, so that a
-    // leap day is the last of its year.
-    let days = days + 719_468;
-    let (era, day) = (days / 146_097, days % 146_097);
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let month = if month < 10 { month + 3 } else { month - 9 };
-    let year = era * 400 + year + u64::from(month <= 2);
-    let (hour, minute, second) = (rest / 3_600, rest / 60 % 60, rest % 60);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
+    format!("{:.19}Z", moment(seconds.saturating_mul(1_000_000_000)))
 }
 
 /// Makes the authority of a cluster in `dir`, which must not have one.

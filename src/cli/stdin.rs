@@ -1,15 +1,14 @@
 //! The stdin of a job: what is there when it begins goes with it, the rest when it comes.
 
-use std::io::{self, IsTerminal, Read};
+use std::io::{self, IsTerminal};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use super::client::{ANSWER, ClientRequest, ClusterClient};
+use super::client::{ANSWER, ClusterClient};
 use super::exit::CliError;
 use super::{input, out};
-use crate::api::calls::{CallView, StdinView};
 use crate::blobs::MAX_BLOB;
 use crate::wire::calls::INLINE_MAX;
 
@@ -39,7 +38,7 @@ impl JobInput {
             Some(_) => input::named(None, file).map(all),
             // Who reads a terminal from the background is stopped.
             None if io::stdin().is_terminal() && !in_foreground() => Ok(all(Vec::new())),
-            None => Self::coming(pieces(io::stdin())),
+            None => Self::coming(input::read_ahead(io::stdin(), INLINE_MAX, AHEAD)),
         }
     }
 
@@ -79,16 +78,7 @@ impl LaterInput {
             let mut left = &piece.map_err(input::stdin_failed)?[..];
             let last = left.is_empty();
             loop {
-                let end = if last { "&end" } else { "" };
-                let path = format!("/v1/calls/{call}/stdin?at={at}{end}");
-                let ask = ClientRequest {
-                    method: "PUT",
-                    path: &path,
-                    body: left,
-                    within: ANSWER,
-                    headers: &[],
-                };
-                let taken: StdinView = client.json(ask)?;
+                let taken = client.send_stdin(call, at, left, last)?;
                 let new = usize::try_from(taken.at.saturating_sub(at)).unwrap_or(usize::MAX);
                 left = left.get(new..).unwrap_or_default();
                 at = taken.at;
@@ -103,25 +93,8 @@ impl LaterInput {
 }
 
 fn has_ended(client: &ClusterClient, call: &str) -> bool {
-    let record = client.json::<CallView>(ClientRequest::get(&format!("/v1/calls/{call}?wait=1s")));
+    let record = client.await_call(call, Duration::from_secs(1), ANSWER);
     record.is_ok_and(|record| record.result.is_some() || record.error.is_some())
-}
-
-/// Reads on a thread of its own, which nobody can wake: it ends with the process.
-fn pieces(mut from: impl Read + Send + 'static) -> Receiver<io::Result<Vec<u8>>> {
-    let (says, heard) = mpsc::sync_channel(AHEAD);
-    std::thread::spawn(move || {
-        loop {
-            let mut piece = vec![0; INLINE_MAX];
-            let read = from.read(&mut piece);
-            let over = !matches!(read, Ok(1..));
-            piece.truncate(*read.as_ref().unwrap_or(&0));
-            if says.send(read.map(|_| piece)).is_err() || over {
-                return;
-            }
-        }
-    });
-    heard
 }
 
 /// Whether this process may read from its terminal: its group is the terminal's.
@@ -135,6 +108,8 @@ fn in_foreground() -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::mpsc;
+
     use super::*;
 
     #[test]
@@ -146,7 +121,7 @@ mod tests {
         assert_eq!(stdin.begun, b"one two");
         says.send(Ok(b"three".to_vec())).unwrap();
         assert_eq!(stdin.rest.unwrap().0.recv().unwrap().unwrap(), b"three");
-        let all = JobInput::coming(pieces(&b"all"[..])).unwrap();
+        let all = JobInput::coming(input::read_ahead(&b"all"[..], INLINE_MAX, AHEAD)).unwrap();
         assert!(all.begun == b"all" && all.rest.is_none());
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use super::client::{ClientRequest, ClusterClient};
+use super::client::ClusterClient;
 use super::exit::CliError;
 use super::table::{TextTable, micros, or_dash, yes_no};
 use super::{GlobalArgs, out};
@@ -109,18 +109,13 @@ pub fn run(globals: &GlobalArgs, args: &NodesArgs) -> Result<(), CliError> {
 
 /// Lists the nodes, as the first one that answers sees them.
 fn list(globals: &GlobalArgs) -> Result<(), CliError> {
-    let nodes: NodesView = ClusterClient::find(globals)?.json(ClientRequest::get("/v1/nodes"))?;
-    match globals.json {
-        true => out::json(&nodes),
-        false => {
-            let leader = or_dash(nodes.leader.as_ref());
-            let seen = format!(
-                "as {} sees them; leader {leader}, term {}, applied {}",
-                nodes.answered_by, nodes.term, nodes.applied
-            );
-            out::line(format!("{}\n\n{seen}", table(&nodes)))
-        }
-    }
+    let nodes = ClusterClient::find(globals)?.nodes()?;
+    let leader = or_dash(nodes.leader.as_ref());
+    let seen = format!(
+        "as {} sees them; leader {leader}, term {}, applied {}",
+        nodes.answered_by, nodes.term, nodes.applied
+    );
+    out::report(globals, &nodes, format!("{}\n\n{seen}", table(&nodes)))
 }
 
 fn table(view: &NodesView) -> TextTable {
