@@ -1,5 +1,12 @@
-//! A runtime that runs WebAssembly functions on a cluster of equal nodes.
-#![warn(missing_docs)]
+//! The internals of the `faasm` binary, which runs WebAssembly functions on a cluster.
+//!
+//! **This library is not a public API.** It is a separate target only so that the integration
+//! tests, benchmarks and fuzzers can link to it, and anything in it may change in any commit. The
+//! supported interfaces are the command line, the HTTP API and the SDKs in `sdk/`.
+//!
+//! Maintainers should start with `ARCHITECTURE.md`.
+#![doc(hidden)]
+#![allow(rustdoc::private_intra_doc_links)]
 
 pub mod actor;
 pub mod api;
@@ -27,6 +34,7 @@ pub mod monitor;
 pub mod mpi;
 pub mod net;
 pub mod node;
+pub mod plural;
 pub mod quota;
 pub mod ranges;
 pub mod records;

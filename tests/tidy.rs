@@ -32,6 +32,7 @@ const BASE: &[&str] = &[
     "errno",
     "id",
     "memfd",
+    "plural",
     "quota",
     "ranges",
     "rendezvous",
@@ -47,6 +48,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("backoff", &[]),
     ("budget", &[]),
     ("busy_poll", &[]),
+    ("plural", &[]),
     ("coop", &[]),
     ("memfd", &[]),
     ("quota", &[]),
@@ -142,7 +144,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("main", &["cli", "node"]),
 ];
 
-/// Modules below [`BASE`]: they may use what [`EDGES`] says, and nothing else.
+/// Modules below [`BASE`]: they may use only `plural` and what [`EDGES`] says.
 const BELOW_BASE: &[&str] = &[
     "id",
     "errno",
@@ -152,6 +154,7 @@ const BELOW_BASE: &[&str] = &[
     "busy_poll",
     "coop",
     "memfd",
+    "plural",
     "quota",
     "ranges",
     "rendezvous",
@@ -330,7 +333,7 @@ fn modules_know_only_those_below_them() {
             broken.push(format!("{}: `{module}` is not in the table", source.name));
             continue;
         };
-        let base: &[&str] = if BELOW_BASE.contains(&module) { &[] } else { BASE };
+        let base: &[&str] = if BELOW_BASE.contains(&module) { &["plural"] } else { BASE };
         for (at, line) in source.product() {
             for used in modules_in(line) {
                 let known = EDGES.iter().any(|(name, _)| *name == used);

@@ -1,7 +1,6 @@
 //! Changes of a tree, and how its log holds them: records, one behind the other. Each has a head that
 //! says how long it is, an archive, and behind that the bytes that files get by it.
 // rkyv's derive makes fields of its own for the variants below, without a word on them.
-#![allow(missing_docs)]
 
 use bytes::Bytes;
 use rkyv::{Archive, Deserialize, Serialize};

@@ -1,7 +1,6 @@
 //! Changes with a precondition, which the tree evaluates when it applies them: a compare-and-set on an entry. The
 //! conditions are those of HTTP (RFC 9110, section 13). Pure.
 // rkyv's derive generates undocumented fields for the variants below.
-#![allow(missing_docs)]
 
 use rkyv::{Archive, Deserialize, Serialize};
 

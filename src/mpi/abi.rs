@@ -23,7 +23,6 @@ pub enum PassingMode {
 
 /// What a handle is a handle of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-#[allow(missing_docs, reason = "the standard's names")]
 pub enum HandleKind {
     Comm,
     Group,

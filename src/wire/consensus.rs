@@ -1,6 +1,5 @@
 //! Consensus between nodes, and the commands of the replicated state machine.
 // rkyv's derive makes fields of its own for the variants below, without a word on them.
-#![allow(missing_docs)]
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -13,7 +12,6 @@ use crate::wire::users::UserCommand;
 
 /// A change of the replicated state.
 // The archived twins of the fields have no place for docs of their own.
-#[allow(missing_docs)]
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum ConsensusCommand {
     /// Register a function, or a new version of it. The machine sets `entry.version`.

@@ -1,6 +1,5 @@
 //! Global locks: replicated state, granted in the order of the log.
 // rkyv's derive makes fields of its own for the variants below, without a word on them.
-#![allow(missing_docs)]
 
 use rkyv::{Archive, Deserialize, Serialize};
 

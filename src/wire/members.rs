@@ -1,6 +1,5 @@
 //! Who belongs to a cluster, and what vouches for them.
 // rkyv's derive makes fields of its own for the variants below, without a word on them.
-#![allow(missing_docs)]
 
 use rkyv::{Archive, Deserialize, Serialize};
 

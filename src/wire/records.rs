@@ -3,7 +3,6 @@
 //!
 //! These types are also written to disk: a change needs new variants, and the old ones stay readable.
 // rkyv's derive makes fields of its own for the variants below, without a word on them.
-#![allow(missing_docs)]
 
 use rkyv::{Archive, Deserialize, Serialize};
 

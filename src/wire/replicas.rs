@@ -1,7 +1,6 @@
 //! What the copies of a shard say to each other. The bytes of records and of differences travel
 //! beside the message, at most [`MAX_BODY`] of them.
 // rkyv's derive makes fields of its own for the variants below, without a word on them.
-#![allow(missing_docs)]
 
 use rkyv::{Archive, Deserialize, Serialize};
 

@@ -4,7 +4,6 @@
 //! larger goes piece by piece: a pull names the version that its first piece was read at, a push
 //! stages its pieces and then commits them.
 // rkyv's derive makes fields of its own for the variants below, without a word on them.
-#![allow(missing_docs)]
 
 use std::time::Duration;
 

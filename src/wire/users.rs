@@ -1,6 +1,5 @@
 //! Users of a cluster, their roles, quotas and tokens.
 // rkyv's derive makes fields of its own for the variants below, without a word on them.
-#![allow(missing_docs)]
 
 use std::sync::Arc;
 

@@ -1,6 +1,5 @@
 //! Requests of this node's calls about global locks, and what the calls are told.
 // The fields of the variants below say all by their names.
-#![allow(missing_docs)]
 
 use crate::id::CallId;
 use crate::wire::locks::{FencingToken, LockMode};

@@ -5,7 +5,6 @@
 //! A request that would wait for ever is found when it is made, or when the wait for a call is made
 //! known that closes the circle; see [`cycles`](crate::consensus::locks::cycles).
 // The fields of the variants below say all by their names.
-#![allow(missing_docs)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

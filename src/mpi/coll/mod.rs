@@ -68,7 +68,6 @@ pub enum CollectiveRoot {
 
 /// What a collective does.
 #[derive(Debug, Clone)]
-#[allow(missing_docs, reason = "the standard's names; spans by the ranks they are for")]
 pub enum CollectiveWork {
     Barrier,
     Bcast {

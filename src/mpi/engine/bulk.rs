@@ -12,7 +12,7 @@ use super::inbox::{PostedReceive, UnexpectedMessage};
 use super::remote_ranks::RendezvousSend;
 use super::world::RankWorld;
 use super::{MemorySpan, RequestStatus, SendTarget};
-use crate::instance::yield_now;
+use crate::coop::yield_now;
 use crate::mpi::constants as c;
 use crate::net::{BulkStream, ServiceId};
 use crate::wire::mpi::{MpiPull, RankRoute};

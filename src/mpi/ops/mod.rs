@@ -17,7 +17,6 @@ use types::{ElementLayout, TypeClass};
 
 /// A predefined operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the standard's names")]
 pub enum ReductionOp {
     Sum,
     Prod,

@@ -23,7 +23,6 @@ pub enum TypeClass {
 
 /// How one lies in packed bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names say it")]
 pub enum ElementLayout {
     I8,
     U8,

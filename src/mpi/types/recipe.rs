@@ -6,7 +6,6 @@ use crate::mpi::constants as c;
 /// A constructor with its arguments, but for the types it is made of. Counts and lengths are
 /// checked by [`Datatype::make`](super::Datatype::make).
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the standard's names")]
 pub enum TypeRecipe {
     Named,
     Dup,
@@ -28,7 +27,6 @@ pub enum TypeRecipe {
 
 /// The arguments of `MPI_Type_create_subarray`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[allow(missing_docs, reason = "the standard's names")]
 pub struct SubarrayArgs {
     pub sizes: Vec<i64>,
     pub subsizes: Vec<i64>,
@@ -38,7 +36,6 @@ pub struct SubarrayArgs {
 
 /// The arguments of `MPI_Type_create_darray`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[allow(missing_docs, reason = "the standard's names")]
 pub struct DarrayArgs {
     pub size: i32,
     pub rank: i32,

@@ -23,7 +23,6 @@ pub const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A message of the tests.
 #[derive(rkyv::Archive, rkyv::Serialize, rkyv::Deserialize, Clone, PartialEq, Eq, Debug)]
-#[rkyv(attr(allow(missing_docs)))]
 pub struct TestNote {
     pub number: u64,
     pub text: String,

@@ -4,7 +4,6 @@
 //! Staged bytes come first, then values, each as of one version of its own, then answers to writes.
 //! Later changes come with the log, from the record on at which the difference began.
 // rkyv's derive makes fields of its own for the variants below, without a word on them.
-#![allow(missing_docs)]
 
 use bytes::{Bytes, BytesMut};
 use rkyv::{Archive, Deserialize, Serialize};

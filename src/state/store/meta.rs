@@ -1,6 +1,5 @@
 //! Checkpoints: the metadata of a shard in a file, of which the log notes how much counts.
 // rkyv's derive makes fields of its own for the variants below, without a word on them.
-#![allow(missing_docs)]
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufReader, BufWriter, Read, Seek, SeekFrom, Write};

@@ -1,7 +1,6 @@
 //! What a record of a shard's log says: a change with everything resolved, so that doing it again
 //! changes nothing.
 // rkyv's derive makes fields of its own for the variants below, without a word on them.
-#![allow(missing_docs)]
 
 use bytes::Bytes;
 use rkyv::{Archive, Deserialize, Serialize};
