@@ -1,7 +1,6 @@
 //! The constants of the MPI 5.0 standard ABI, with their names there.
 //! Written by sdk/c/mpi/generate from the tables there; change those.
 
-
 pub const MPI_VERSION: i32 = 5;
 pub const MPI_SUBVERSION: i32 = 0;
 pub const MPI_ABI_VERSION: i32 = 1;

@@ -103,7 +103,7 @@ mod tests {
             turn.computes()
         };
         assert!(!gap(&mut turn, Duration::ZERO));
-        assert!(gap(&mut turn, LONG));
+        assert!(gap(&mut turn, WAKE_UP));
         for _ in 1..MEMORY {
             assert!(gap(&mut turn, Duration::ZERO));
         }

@@ -133,8 +133,7 @@ impl CallHoldings {
             return Ok(None);
         }
         // Without room for this one there may be room for the owner's.
-        let Ok(copy) = self.make_for(slot, LocalChunks::absent(version, len), here.clone()).await
-        else {
+        let Ok(copy) = self.make(slot, LocalChunks::absent(version, len)).await else {
             return Ok(None);
         };
         let is_filled = self.shared.charge(&copy, here).await.is_ok()
