@@ -7,6 +7,8 @@ mod circles;
 mod docs;
 #[path = "tidy/runtimes.rs"]
 mod runtimes;
+#[path = "tidy/vocabulary.rs"]
+mod vocabulary;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,0 +1,93 @@
+//! Rejects words that the project has replaced with the established terms of the field.
+
+use super::{Source, assert_none, files};
+
+/// Each retired word or phrase with its inflections, and what to write instead.
+const RETIRED: &[(&[&str], &str)] = &[
+    (&["accepted call", "accepted calls"], "durable call"),
+    (&["brevity"], "duration estimate"),
+    (&["carrier", "carriers"], "run-next executor"),
+    (&["crew", "crews"], "pool"),
+    (&["desk", "desks", "door", "doors"], "handle, or what the thing is"),
+    (&["folder", "folders", "subfolder", "subfolders"], "directory"),
+    (&["give way", "gives way", "giving way", "gave way"], "yield, or evict"),
+    (&["has room", "have room", "no room"], "capacity"),
+    (&["hub", "hubs"], "data-plane executor"),
+    (&["in vain"], "unsuccessful"),
+    (&["ledger", "ledgers"], "store"),
+    (&["linger", "lingers", "lingering", "lookout"], "busy-poll"),
+    (&["manner", "manners"], "options, or mode"),
+    (&["mend", "mends", "mended"], "fix, or repair"),
+    (&["pass over", "passes over", "passed over"], "skip"),
+    (&["refuse", "refuses", "refused", "refusing", "refusal", "refusals"], "reject"),
+    (&["reign", "reigns"], "term, or epoch"),
+    (&["seat", "seats", "seated"], "attach, or what the thing is"),
+    (&["under way"], "in flight"),
+    (&["unsure"], "indeterminate"),
+    (&["warmth"], "pool selection"),
+];
+
+/// Standard terms and released names that contain a retired word, split as [`words`] splits them.
+const ALLOWED: &[&str] = &["connection refused", "so linger"];
+
+/// The words of a line in lower case, with a space before and after each. Identifiers are split at
+/// underscores and at changes of case.
+fn words(line: &str) -> String {
+    let mut words = String::from(" ");
+    let mut previous = ' ';
+    for c in line.chars().chain([' ']) {
+        let starts_word = c.is_uppercase() && previous.is_lowercase();
+        if (starts_word || !c.is_alphabetic()) && !words.ends_with(' ') {
+            words.push(' ');
+        }
+        if c.is_alphabetic() {
+            words.extend(c.to_lowercase());
+        }
+        previous = c;
+    }
+    words
+}
+
+/// One message for each retired word in a line.
+fn retired_words(line: &str) -> Vec<String> {
+    let mut words = words(line);
+    for allowed in ALLOWED {
+        if words.contains(allowed) {
+            words = words.replace(allowed, "");
+        }
+    }
+    let is_used = |form: &&&str| {
+        let is_whole =
+            |(at, _)| words[..at].ends_with(' ') && words[at + form.len()..].starts_with(' ');
+        words.contains(**form) && words.match_indices(**form).any(is_whole)
+    };
+    let message = |(forms, term): &(&[&str], &str)| {
+        forms.iter().find(is_used).map(|form| format!("\"{form}\": write {term}"))
+    };
+    RETIRED.iter().filter_map(message).collect()
+}
+
+#[test]
+fn retired_words_are_found_in_prose_and_identifiers() {
+    for line in
+        ["a Folder.", "fn make_folder()", "struct JobFolders;", "MAX_FOLDER", "is under way"]
+    {
+        assert_eq!(retired_words(line).len(), 1, "{line}");
+    }
+    for line in ["github.com", "amend", "ErrorKind::ConnectionRefused"] {
+        assert!(retired_words(line).is_empty(), "{line}");
+    }
+}
+
+/// Help texts, messages and identifiers are all in the Rust sources.
+#[test]
+fn code_and_documents_use_no_retired_words() {
+    let mut broken = Vec::new();
+    for Source { name, text } in files("src", &["rs"]).into_iter().chain(files("", &["md"])) {
+        for (index, line) in text.lines().enumerate() {
+            let found = retired_words(line).into_iter();
+            broken.extend(found.map(|message| format!("{name}:{}: {message}", index + 1)));
+        }
+    }
+    assert_none("retired words", &broken);
+}
