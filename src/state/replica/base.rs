@@ -1,5 +1,4 @@
-//! What a copy has both as owner and as follower: its log's outline, the table, and how far it has
-//! applied.
+//! The state that a replica has in every role, and log matching.
 
 use bytes::Bytes;
 
@@ -12,49 +11,46 @@ use crate::wire::replicas::{
 };
 use crate::wire::shards::{ShardEntry, ShardId};
 
-/// The part of a copy that does not depend on its role.
+/// The part of a replica that does not depend on its role.
 pub struct SnapshotBase {
     pub me: NodeId,
     pub start: Incarnation,
     pub shard: ShardId,
     pub table: Option<ShardEntry>,
     pub log: LogOutline,
-    /// The highest term that it has seen; it accepts nothing of an older one.
+    /// The highest epoch seen. Messages from older epochs are ignored.
     pub promised: ReplicaTerm,
-    /// Committed, as far as this copy knows and has the records.
+    /// The last record in the local log that is known to be committed.
     pub commit: u64,
-    /// Applied.
+    /// The last record covered by a [`ReplicaEffect::Apply`].
     pub applied: u64,
-    /// Whether values are missing.
+    /// Whether the values are incomplete, so that the replica must be rebuilt from a diff.
     pub blank: bool,
-    /// Whether this copy was found to have all committed records since the store was opened: a
-    /// damaged disk may have lost the end of the log without a trace.
+    /// Whether the replica has been shown to hold all committed records since the store was opened.
+    /// This cannot be assumed, because a damaged disk can silently lose the end of the log.
     pub proven: bool,
-    /// Why the copy is not in use, if its disk failed.
+    /// The disk failure that took the replica out of service, if any.
     pub failed: Option<String>,
-    /// How often this copy gave the shard away since it failed.
+    /// How often the replica has proposed another primary since it failed.
     pub given_away: u32,
-    /// How often an owner started again in this start of the node.
+    /// How often the primary has restarted within this shard epoch and incarnation.
     pub attempt: u8,
-    /// The last time that this node owned the shard since its start, if the driver was replaced
-    /// since.
+    /// This process's previous primary of the shard, if the driver has been restarted since.
     pub past: Option<PastReign>,
-    /// Imports that were begun.
+    /// The id of the most recently started import.
     pub imports: u64,
     pub out: Vec<ReplicaEffect>,
 }
 
-/// The result of merging records into the log.
 #[derive(Debug, PartialEq, Eq)]
 pub enum MergeOutcome {
-    /// The log is that of the sender up to here.
+    /// The log matches the sender's up to this record.
     Through(u64),
-    /// The record before them is not there.
+    /// The log lacks the preceding record, or conflicts with a committed one.
     Mismatch,
 }
 
 impl SnapshotBase {
-    /// A copy with what the store found.
     pub fn new(me: NodeId, start: Incarnation, shard: ShardId, opened: &OpenedLog) -> Self {
         let log = LogOutline::new(opened);
         Self {
@@ -77,7 +73,7 @@ impl SnapshotBase {
         }
     }
 
-    /// The store starts again after a failure.
+    /// Resets the state to what the store recovered after a failure.
     pub fn reopened(&mut self, opened: &OpenedLog) {
         self.log.reopen(opened);
         self.commit = opened.applied;
@@ -88,7 +84,8 @@ impl SnapshotBase {
         self.given_away = 0;
     }
 
-    /// The log goes on behind `base`, and the values are those of then or later.
+    /// Completes an import: the log restarts after `base`, and the values reflect at least that
+    /// record.
     pub fn reset(&mut self, base: LogPoint) {
         self.log.reset(base);
         self.commit = base.seq;
@@ -97,12 +94,11 @@ impl SnapshotBase {
         self.proven = false;
     }
 
-    /// What it has.
+    /// Summarises the log for a peer.
     pub fn held(&self) -> HeldLog {
         HeldLog { last: self.log.last(), known: self.commit, blank: self.blank }
     }
 
-    /// Sends.
     pub fn send(
         &mut self,
         to: NodeId,
@@ -115,8 +111,7 @@ impl SnapshotBase {
         self.out.push(ReplicaEffect::Send { to, message, body });
     }
 
-    /// Notes that all records up to `commit` are committed, and applies those that are durable
-    /// here.
+    /// Advances the commit point, and applies the committed records that are durable locally.
     pub fn committed(&mut self, commit: u64) {
         self.commit = self.commit.max(commit.min(self.log.last().seq));
         let through = self.commit.min(self.log.durable());
@@ -126,8 +121,8 @@ impl SnapshotBase {
         }
     }
 
-    /// The record after which another copy with this log can continue by this one's; `None` if this
-    /// log does not reach back that far.
+    /// Returns the record after which the peer with log `held` can catch up from this log, or
+    /// `None` if it needs a diff.
     pub fn common(&self, held: &HeldLog) -> Option<LogPoint> {
         if held.blank {
             return None;
@@ -135,16 +130,16 @@ impl SnapshotBase {
         if self.log.has(held.last) {
             return Some(held.last);
         }
-        // What was committed is the same everywhere.
+        // Committed records are identical on all replicas.
         self.log.point(held.known.min(self.log.last().seq))
     }
 
-    /// Makes the log equal to that of a sender with this term, as far as the records go.
+    /// Merges the sender's records that follow `prev`, truncating any that conflict with them.
     pub fn merge(&mut self, prev: LogPoint, records: Vec<ReplicaRecord>) -> MergeOutcome {
         let before = self.log.before().seq;
-        // Records before the beginning of the log were committed, so they are the same everywhere.
+        // Compacted records were committed, so they match.
         if prev.seq >= before && !self.log.has(prev) {
-            // Committed records are the same everywhere. If one differs, this copy is damaged.
+            // A committed record can only differ if this replica is corrupt.
             self.blank |= prev.seq <= self.commit;
             return MergeOutcome::Mismatch;
         }
@@ -166,32 +161,32 @@ impl SnapshotBase {
     }
 }
 
-/// Cuts a body into records, behind `prev`.
+/// Splits a message body into the records that follow `prev`.
 pub fn records(
     prev: LogPoint,
     heads: &[RecordHead],
     body: &Bytes,
 ) -> Result<Vec<ReplicaRecord>, MalformedMessage> {
-    let bad = |why: &str| MalformedMessage { what: "records of a shard", why: why.to_owned() };
+    let bad = |why: &str| MalformedMessage { what: "shard records", why: why.to_owned() };
     if heads.len() > MAX_RECORDS {
-        return Err(bad("too many"));
+        return Err(bad("too many records"));
     }
     if prev.seq.checked_add(heads.len() as u64).is_none() {
-        return Err(bad("numbers beyond the last there is"));
+        return Err(bad("sequence number overflow"));
     }
     let (mut at, mut term, mut seq) = (0usize, prev.term, prev.seq);
     let mut records = Vec::with_capacity(heads.len());
     for head in heads {
         let end = at.saturating_add(head.len as usize);
         if end > body.len() || head.term < term {
-            return Err(bad("lengths or terms do not fit"));
+            return Err(bad("record lengths exceed the body, or epochs decrease"));
         }
         seq += 1;
         records.push(ReplicaRecord { term: head.term, seq, body: body.slice(at..end) });
         (at, term) = (end, head.term);
     }
     if at != body.len() {
-        return Err(bad("bytes are left over"));
+        return Err(bad("trailing bytes after the last record"));
     }
     Ok(records)
 }

@@ -1,4 +1,4 @@
-//! The events that a copy of a shard takes, and the effects that it returns.
+//! The inputs and outputs of a replica's state machine.
 
 use bytes::Bytes;
 
@@ -6,230 +6,168 @@ use crate::id::NodeId;
 use crate::wire::replicas::{LogPoint, ReplicaMessage, ReplicaTerm};
 use crate::wire::shards::{ShardChange, ShardEntry};
 
-/// A record of a shard's log. One with an empty body does nothing: an owner begins with it.
+/// A record in a shard's log. An empty body is a no-op, with which a primary starts its epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaRecord {
-    /// The term of its owner; for the store it is just a number.
+    /// The epoch of the primary that created the record.
     pub term: ReplicaTerm,
-    /// Its number, from 1, without gaps.
+    /// The sequence number. These start at 1 and have no gaps.
     pub seq: u64,
-    /// What the store reads. At most [`MAX_BODY`](crate::wire::replicas::MAX_BODY) bytes.
+    /// Opaque to the replica. At most [`MAX_BODY`](crate::wire::replicas::MAX_BODY) bytes.
     pub body: Bytes,
 }
 
-/// What the store found on its disk.
+/// The state of a log as the store recovered it from disk.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OpenedLog {
-    /// The log begins behind this record; all before is in the values.
+    /// The last compacted record. The log starts after it.
     pub before: LogPoint,
-    /// Where each term in the log begins, in order.
+    /// The first sequence number of each epoch in the log, in order.
     pub starts: Vec<(ReplicaTerm, u64)>,
-    /// The last record in the log; `before.seq` when it is empty.
+    /// The last record in the log, or `base.seq` if the log is empty.
     pub last: u64,
-    /// The values hold the records up to here, at least `before.seq`.
+    /// The last record that the values reflect. At least `base.seq`.
     pub applied: u64,
-    /// Whether values are missing: they were damaged, or an import was not finished.
+    /// Whether the values are incomplete, because of corruption or an unfinished import.
     pub blank: bool,
 }
 
-/// What an owner passes on to its successor on the same node, when the driver failed and the copies
-/// are opened again.
+/// What a primary leaves to its successor in the same process when the driver restarts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PastReign {
-    /// Its term, which other nodes know.
+    /// The epoch that it used, which other nodes may have seen.
     pub term: ReplicaTerm,
-    /// The change that it proposed, if that may still be made.
+    /// Its pending proposal, which may still take effect.
     pub proposed: Option<ShardChange>,
 }
 
-/// The caller's number for a write, which its result repeats.
+/// A caller-chosen id that matches a write with its result.
 pub type WriteTicket = u64;
 
-/// The result of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WriteResult {
-    /// It is durable on the whole set, and applied by an [`ReplicaEffect::Apply`] before.
-    Committed {
-        /// The record's number.
-        seq: u64,
-    },
-    /// This node lost the shard, or its disk failed: the write may or may not be done later. Repeat
-    /// it under the same `WriteId`.
+    /// The record is durable on the whole in-sync set, and its [`ReplicaEffect::Apply`] has been
+    /// emitted.
+    Committed { seq: u64 },
+    /// The primary was deposed or its disk failed, so the write may or may not take effect. Retry
+    /// it with the same `WriteId`.
     Lost,
 }
 
-/// The result of a proposal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProposalOutcome {
-    /// It was made.
     Done,
-    /// It was refused.
     Refused,
-    /// It may be made later: no majority, no time.
+    /// The proposal timed out or Raft had no quorum. It may still take effect.
     Unknown,
 }
 
-/// An event.
 #[derive(Debug, Clone)]
 pub enum ReplicaEvent {
-    /// The table as this node has applied it. A newer table must come before the
-    /// [`ReplicaEvent::Proposed`] of the change that made it.
+    /// The shard's entry in the table, as this node has applied it. It must be delivered before the
+    /// [`ReplicaEvent::Proposed`] of the change that produced it.
     Table(Option<ShardEntry>),
-    /// A message of a peer.
     Message {
-        /// Who.
         from: NodeId,
-        /// What.
         message: ReplicaMessage,
-        /// The bytes beside it.
         body: Bytes,
     },
-    /// There is a new connection to a peer.
+    /// A new connection to a peer was established.
     Connected(NodeId),
-    /// Time passed. Comes every [`TICK`](super::TICK).
+    /// Delivered every [`TICK`](super::TICK).
     Tick,
-    /// Every write to the log up to this number is durable.
+    /// All log writes up to operation `op` are durable.
     Synced {
-        /// [`ReplicaEffect::Append`]'s.
         op: u64,
     },
-    /// To [`ReplicaEffect::Read`]: at least one record, or none if the log does not have `from`.
+    /// The result of [`ReplicaEffect::Read`]: consecutive records, or none if the log does not
+    /// contain `from`.
     Read {
-        /// Repeated.
         to: NodeId,
-        /// Repeated.
         round: u64,
-        /// Repeated.
         from: u64,
-        /// What was read, without gaps.
         records: Vec<ReplicaRecord>,
     },
-    /// A proposal came to an end.
+    /// The result of [`ReplicaEffect::Propose`].
     Proposed {
-        /// Which.
         change: ShardChange,
-        /// How.
         outcome: ProposalOutcome,
     },
-    /// To [`ReplicaEffect::Export`].
+    /// The result of [`ReplicaEffect::Export`].
     Exported {
-        /// Repeated.
         to: NodeId,
-        /// Repeated.
         round: u64,
-        /// Repeated.
         number: u64,
-        /// The part for the other store. At most [`MAX_BODY`](crate::wire::replicas::MAX_BODY)
-        /// bytes.
+        /// At most [`MAX_BODY`](crate::wire::replicas::MAX_BODY) bytes.
         part: Bytes,
     },
-    /// To [`ReplicaEffect::ImportBegin`] and [`ReplicaEffect::Import`]: what to ask the other store
-    /// for.
+    /// A result of [`ReplicaEffect::ImportBegin`] or [`ReplicaEffect::Import`]: the store's next
+    /// request to the primary's store.
     ImportWants {
-        /// Repeated.
         round: u64,
-        /// The question. At most [`MAX_BODY`](crate::wire::replicas::MAX_BODY) bytes.
+        /// At most [`MAX_BODY`](crate::wire::replicas::MAX_BODY) bytes.
         request: Bytes,
     },
-    /// To [`ReplicaEffect::ImportBegin`] and [`ReplicaEffect::Import`]: the values are whole, as of
-    /// the base or later; the log is empty and goes on behind the base; all of that is durable.
+    /// A result of [`ReplicaEffect::ImportBegin`] or [`ReplicaEffect::Import`]: the values are
+    /// complete as of the base or later, the log is empty and starts after the base, and both are
+    /// durable.
     ImportDone {
-        /// Repeated.
         round: u64,
     },
-    /// The disk failed, or its data is damaged: this copy is not used any more.
+    /// The disk failed or the data is corrupt, which takes the replica out of service.
     Failed(String),
-    /// After [`ReplicaEvent::Failed`]: the copy was wiped or repaired, and begins with this.
+    /// Follows [`ReplicaEvent::Failed`] when the replica has been wiped or has recovered.
     Reopened(OpenedLog),
 }
 
-/// An effect. Effects are carried out in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReplicaEffect {
-    /// Write to the log, behind what is there. Sync it soon, together with what other shards
-    /// write, and tell [`ReplicaEvent::Synced`].
+    /// Appends to the log. The caller syncs it in a group commit with other shards, and then
+    /// delivers [`ReplicaEvent::Synced`].
     Append {
-        /// Grows with every write to the log.
+        /// Increases with every append and truncation.
         op: u64,
-        /// Without gaps.
         records: Vec<ReplicaRecord>,
     },
-    /// Remove from the log what is behind this record. Needs [`ReplicaEvent::Synced`] too.
-    Truncate {
-        /// Grows with every write to the log.
-        op: u64,
-        /// The last record that stays.
-        after: u64,
-    },
-    /// Apply the records up to this one, which are committed, before any later effect.
-    Apply {
-        /// The last.
-        through: u64,
-    },
-    /// Tell a peer. It may be lost.
-    Send {
-        /// Whom.
-        to: NodeId,
-        /// What.
-        message: ReplicaMessage,
-        /// The bytes beside it.
-        body: Bytes,
-    },
-    /// Read from the log, at most so many bytes but at least one record. Answer with
-    /// [`ReplicaEvent::Read`].
-    Read {
-        /// To be repeated.
-        to: NodeId,
-        /// To be repeated.
-        round: u64,
-        /// The first.
-        from: u64,
-        /// How much.
-        bytes: usize,
-    },
-    /// A write has come to an end.
-    Settle {
-        /// The caller's number.
-        ticket: WriteTicket,
-        /// How.
-        outcome: WriteResult,
-    },
-    /// Propose to Raft; answer with [`ReplicaEvent::Proposed`], at the latest after some seconds.
+    /// Removes all records after `after`. Also confirmed by [`ReplicaEvent::Synced`].
+    Truncate { op: u64, after: u64 },
+    /// Applies the committed records up to `through`, before any later effect.
+    Apply { through: u64 },
+    /// Sends a message, which may be lost.
+    Send { to: NodeId, message: ReplicaMessage, body: Bytes },
+    /// Reads up to `bytes` bytes of the log, but at least one record, for the peer `to`. The result
+    /// is [`ReplicaEvent::Read`].
+    Read { to: NodeId, round: u64, from: u64, bytes: usize },
+    /// Reports the result of a write.
+    Settle { ticket: WriteTicket, outcome: WriteResult },
+    /// Proposes a change to Raft. [`ReplicaEvent::Proposed`] must follow within a few seconds.
     Propose(ShardChange),
-    /// Make a part of a difference for a peer, from the values as they are now. Answer with
-    /// [`ReplicaEvent::Exported`].
+    /// Builds one part of a diff from the current values. The result is [`ReplicaEvent::Exported`].
     Export {
-        /// To be repeated.
         to: NodeId,
-        /// To be repeated.
         round: u64,
-        /// To be repeated.
         number: u64,
-        /// What the peer's store asks.
+        /// The request from the peer's store.
         request: Bytes,
     },
-    /// Begin to make the values equal to the owner's, as of this point or later. Until
-    /// [`ReplicaEvent::ImportDone`] the copy is blank, also after a restart. An import under way is
-    /// given up; what it brought may stay.
+    /// Starts to rebuild the values from the primary's, as of `base` or later. The replica is blank
+    /// until [`ReplicaEvent::ImportDone`], even across a restart. Any import in progress is
+    /// abandoned, but the data that it fetched may be reused. In import effects and events, `round`
+    /// is the import's id.
     ImportBegin {
-        /// To be repeated.
         round: u64,
-        /// Where the log will go on.
+        /// The record after which the log will restart.
         base: LogPoint,
     },
-    /// Import a part.
+    /// Imports one part of a diff.
     Import {
-        /// To be repeated.
         round: u64,
-        /// What the owner's store made.
+        /// The part that the primary's store exported.
         part: Bytes,
     },
-    /// The log may be removed up to this record, and is, as far as the values are checkpointed.
-    /// [`Replica::compacted`](super::ShardReplica::compacted) tells that it was.
-    Compact {
-        /// The last.
-        through: u64,
-    },
-    /// The node no longer needs a copy: remove the log, the values and this replica.
+    /// Allows the store to remove the log up to `through`, as far as a checkpoint covers it. The
+    /// caller reports the removal with [`on_compacted`](super::ShardReplica::on_compacted).
+    Compact { through: u64 },
+    /// The shard is no longer assigned to this node: delete the log, the values and this replica.
     Discard,
 }

@@ -1,5 +1,5 @@
-//! A copy that follows: takes the owner's records, acknowledges what is durable, applies what is
-//! committed.
+//! The follower role: appends the primary's records, acknowledges them when they are durable, and
+//! applies them when they are committed.
 
 use std::time::{Duration, Instant};
 
@@ -15,32 +15,30 @@ use crate::wire::replicas::{
     LogPoint, MAX_BODY, RecordHead, ReplicaMessage, ReplicaMessageKind, ReplicaTerm,
 };
 
-/// Pause between attempts to be heard by the owner.
+/// How often a follower announces itself until the primary contacts it.
 const HELLO: Duration = Duration::from_millis(300);
 
-/// A copy that follows the owner of its shard.
 pub struct ReplicaFollower {
-    /// The owner, once it has sent a message.
+    /// Set by the first valid message from the primary.
     owner: Option<NodeId>,
-    /// The owner's round; messages of older rounds are ignored.
+    /// The primary's current round with this follower. Messages from older rounds are ignored.
     pub round: u64,
-    /// Up to here the log is that of the owner.
+    /// The log is known to match the primary's up to this record.
     verified: u64,
-    /// Up to here records are committed, as the owner said.
+    /// The highest commit point that the primary has reported.
     told: u64,
-    /// What was acknowledged in this round.
+    /// The last record acknowledged in this round.
     acked: Option<u64>,
-    /// An acknowledgement is due even if nothing new is durable.
+    /// Whether to send an acknowledgement even if nothing new is durable.
     pub due: bool,
     hello_at: Instant,
     pub import: Option<ReplicaImport>,
-    /// The tail of the log that is being read for a new owner: for whom, of which round, after
-    /// which record.
+    /// The pending log read for a new primary's `Fetch`: the node, its round, and the record after
+    /// which the tail starts.
     tail: Option<(NodeId, u64, LogPoint)>,
 }
 
 impl ReplicaFollower {
-    /// A follower that has not heard of its owner.
     pub fn new(now: Instant) -> Self {
         Self {
             owner: None,
@@ -55,7 +53,7 @@ impl ReplicaFollower {
         }
     }
 
-    /// The table has a new revision, perhaps with another owner.
+    /// Forgets the primary if the table has moved to a newer epoch.
     pub fn table_changed(&mut self, base: &SnapshotBase, now: Instant) {
         let owner = base.table.as_ref().map(|table| (table.owner, table.epoch));
         let heard = self.owner.map(|owner| (owner, base.promised.epoch()));
@@ -65,14 +63,13 @@ impl ReplicaFollower {
         }
     }
 
-    /// A new connection to a peer. If this copy has just begun, the owner does not know of it yet.
+    /// Announces a newly started follower as soon as the primary is reachable.
     pub fn connected(&mut self, base: &mut SnapshotBase, now: Instant, node: NodeId) {
         if base.table.as_ref().is_some_and(|table| table.owner == node) {
             self.hello(base, now);
         }
     }
 
-    /// Time passed.
     pub fn tick(&mut self, base: &mut SnapshotBase, now: Instant) {
         if now >= self.hello_at {
             self.hello(base, now);
@@ -88,7 +85,8 @@ impl ReplicaFollower {
         }
     }
 
-    /// Whether this message comes from the present owner. If so, its term counts from now on.
+    /// Returns whether a message is from the current primary and round. If it is, adopts its epoch
+    /// and round, which fences older ones.
     fn heed(
         &mut self,
         base: &mut SnapshotBase,
@@ -116,7 +114,7 @@ impl ReplicaFollower {
         true
     }
 
-    /// Takes a message from the owner, or from a node that believes to be the owner.
+    /// Handles a message from a node that claims to be the primary.
     pub fn message(
         &mut self,
         base: &mut SnapshotBase,
@@ -174,7 +172,7 @@ impl ReplicaFollower {
     }
 
     fn append(&mut self, base: &mut SnapshotBase, prev: LogPoint, records: Vec<ReplicaRecord>) {
-        let Some(owner) = self.owner else { return };
+        let owner = self.owner.expect("accepting a message sets the primary");
         let last = base.log.last();
         let merged = match base.blank {
             true => MergeOutcome::Mismatch,
@@ -183,7 +181,8 @@ impl ReplicaFollower {
         match merged {
             MergeOutcome::Through(through) => {
                 self.verified = self.verified.max(through);
-                // New records are acknowledged when they are durable.
+                // New records are acknowledged once they are durable, a heartbeat or duplicate at
+                // once.
                 self.due |= base.log.last() == last;
             }
             MergeOutcome::Mismatch => {
@@ -199,7 +198,7 @@ impl ReplicaFollower {
         }
     }
 
-    /// The tail that a new owner asked for was read.
+    /// Sends the log tail that a new primary requested.
     pub fn read(
         &mut self,
         base: &mut SnapshotBase,
@@ -224,7 +223,7 @@ impl ReplicaFollower {
         );
     }
 
-    /// Applies and acknowledges.
+    /// Applies committed records and acknowledges durable ones.
     pub fn flush(&mut self, base: &mut SnapshotBase) {
         base.committed(self.told.min(self.verified));
         let Some(owner) = self.owner else { return };
@@ -234,7 +233,7 @@ impl ReplicaFollower {
             return;
         }
         (self.due, self.acked) = (false, Some(through));
-        // Records that were committed before precede the first that this owner committed.
+        // A commit point in the primary's own epoch covers everything committed in earlier epochs.
         base.proven |= through >= self.told && base.log.term_at(self.told) == Some(base.promised);
         base.send(
             owner,
@@ -245,23 +244,22 @@ impl ReplicaFollower {
         );
     }
 
-    /// Everything that the import brought is there.
+    /// Schedules the acknowledgement of an import that completed at `base`.
     pub fn imported(&mut self, at: LogPoint) {
         (self.verified, self.due, self.acked) = (at.seq, true, Some(0));
     }
 
-    /// Whether anything was acknowledged in this round.
+    /// Whether this follower has sent an acknowledgement in the current round.
     pub fn has_acked(&self) -> bool {
         self.acked.is_some()
     }
 
-    /// The owner, if it is known.
     pub fn owner(&self) -> Option<NodeId> {
         self.owner
     }
 }
 
-/// The records of a message of this term.
+/// Splits a message body into records, and checks that none is from an epoch after the sender's.
 fn checked(
     term: ReplicaTerm,
     prev: LogPoint,
@@ -270,8 +268,8 @@ fn checked(
 ) -> Result<Vec<ReplicaRecord>, MalformedMessage> {
     let records = records(prev, heads, body)?;
     if prev.term > term || records.last().is_some_and(|last| last.term > term) {
-        let why = "they are of a later term than their sender".to_owned();
-        return Err(MalformedMessage { what: "records of a shard", why });
+        let why = "a record's epoch is newer than the sender's".to_owned();
+        return Err(MalformedMessage { what: "shard records", why });
     }
     Ok(records)
 }

@@ -1,5 +1,6 @@
-//! An owner that is not the first target of its shard hands it over when that node has everything.
-//! Until it knows the outcome it serves nobody, since the other node may have begun.
+//! Planned handover. A primary that is not the shard's first target promotes that target once it
+//! has caught up. The primary serves nothing until it knows the outcome, because the target may
+//! already be serving.
 
 use std::time::{Duration, Instant};
 
@@ -8,25 +9,24 @@ use super::owner::{OwnerStage, ReplicaOwner};
 use super::progress::CatchUpMode;
 use crate::wire::shards::ShardStep;
 
-/// Longest wait until all records are committed. After it the owner serves again.
+/// How long to wait for pending records to commit before serving again.
 const DRAIN: Duration = Duration::from_secs(2);
-/// Pause after an attempt that failed.
+/// The delay after a failed handover.
 const REST: Duration = Duration::from_secs(5);
-/// The hand-over begins when the other copy is at most this many records behind.
+/// A handover starts when the target lags by at most this many records.
 const NEAR: u64 = 256;
 
-/// The stage of a hand-over.
 pub enum HandoverStage {
-    /// Takes no more writes, and waits until all are committed.
+    /// Rejecting writes until the pending ones are committed.
     Draining { until: Instant },
-    /// It was proposed. Only the table can show the outcome.
+    /// The promotion was proposed, and its outcome is not yet known.
     Proposed,
-    /// Serves, and does not try again before this time.
+    /// Serving again, with no new attempt before `until`.
     Resting { until: Instant },
 }
 
 impl ReplicaOwner {
-    /// Begins, continues or gives up.
+    /// Starts, continues or abandons a handover.
     pub fn hand_over(&mut self, base: &mut SnapshotBase, now: Instant) {
         if !matches!(self.stage, OwnerStage::Serving) {
             return;
@@ -61,12 +61,12 @@ impl ReplicaOwner {
         }
     }
 
-    /// Serves again, and pauses before the next attempt.
+    /// Resumes serving, and delays the next attempt.
     pub fn rest(&mut self, now: Instant) {
         self.handing = Some(HandoverStage::Resting { until: now + REST });
     }
 
-    /// Whether it serves nobody because of a hand-over.
+    /// Whether a handover has paused serving.
     pub fn hands_over(&self) -> bool {
         matches!(self.handing, Some(HandoverStage::Draining { .. } | HandoverStage::Proposed))
     }

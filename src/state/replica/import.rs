@@ -1,5 +1,5 @@
-//! Rebuilds a copy from the difference to the owner's. The store asks for one part at a time, and
-//! after a restart only for what is still missing.
+//! The follower's side of a rebuild from a diff. The store requests one part at a time, and after a
+//! restart requests only what it still lacks.
 
 use bytes::Bytes;
 
@@ -9,21 +9,21 @@ use super::follower::ReplicaFollower;
 use crate::id::NodeId;
 use crate::wire::replicas::{LogPoint, ReplicaMessageKind};
 
-/// An import under way.
 pub struct ReplicaImport {
-    /// Of this term and round of the owner, and to this point.
+    /// The primary's epoch and round that started the import.
     from: (u64, u64),
     base: LogPoint,
-    /// Its number, for the store.
+    /// Identifies the import in effects and events.
     id: u64,
-    /// The number of the part that is requested or being imported.
+    /// The part that is being requested or imported.
     number: u64,
-    /// What was asked and not answered; `None` while the store is busy.
+    /// The unanswered request, or `None` while the store is importing a part.
     asked: Option<Bytes>,
 }
 
 impl ReplicaFollower {
-    /// The owner offers a difference, or asks for the state of the import.
+    /// Handles `BeginDiff`: starts an import, or repeats the pending request if this round has started
+    /// one.
     pub fn import_begin(&mut self, base: &mut SnapshotBase, owner: NodeId, at: LogPoint) {
         let from = (base.promised.0, self.round);
         if let Some(import) = self.import.as_ref().filter(|import| import.from == from) {
@@ -40,8 +40,8 @@ impl ReplicaFollower {
             return;
         }
         if self.has_acked() {
-            // The message is late, or the acknowledgement was lost. To begin again would revoke
-            // that acknowledgement.
+            // The message was delayed, or the acknowledgement was lost. Starting another import
+            // would revoke that acknowledgement.
             self.due = true;
             return;
         }
@@ -52,7 +52,7 @@ impl ReplicaFollower {
         base.out.push(ReplicaEffect::ImportBegin { round: id, base: at });
     }
 
-    /// The store wants a part.
+    /// Forwards the store's request for the next part to the primary.
     pub fn import_wants(&mut self, base: &mut SnapshotBase, id: u64, request: Bytes) {
         let Some(import) = self.import.as_mut().filter(|import| import.id == id) else { return };
         import.number += 1;
@@ -69,7 +69,7 @@ impl ReplicaFollower {
         }
     }
 
-    /// The owner sent a part.
+    /// Passes a part from the primary to the store, unless it is stale or a duplicate.
     pub fn import_part(&mut self, base: &mut SnapshotBase, number: u64, part: Bytes) {
         let from = (base.promised.0, self.round);
         let Some(import) = self.import.as_mut() else { return };
@@ -78,7 +78,7 @@ impl ReplicaFollower {
         }
     }
 
-    /// The store is complete: the log continues after the base.
+    /// Restarts the log after the import's base.
     pub fn import_done(&mut self, base: &mut SnapshotBase, id: u64) {
         let Some(import) = self.import.take_if(|import| import.id == id) else { return };
         base.reset(import.base);

@@ -1,12 +1,11 @@
-//! What a copy knows of its log: where it begins and ends, the terms of its records, and how much
-//! is durable. The records themselves are in the store.
+//! A replica's view of its log: the bounds, the epochs of the records, and how much is durable. The
+//! records themselves are in the store.
 
 use std::collections::VecDeque;
 
 use super::event::{OpenedLog, ReplicaEffect, ReplicaRecord};
 use crate::wire::replicas::{LogPoint, ReplicaTerm};
 
-/// The outline of a log.
 #[derive(Debug)]
 pub struct LogOutline {
     before: LogPoint,
@@ -14,12 +13,12 @@ pub struct LogOutline {
     last: u64,
     durable: u64,
     op: u64,
-    /// Writes under way: their number, and the last record after each.
+    /// Unsynced writes: the operation number, and the last record after that operation.
     writes: VecDeque<(u64, u64)>,
 }
 
 impl LogOutline {
-    /// Of what the store found; all of it is durable.
+    /// Everything that the store recovered is durable.
     pub fn new(opened: &OpenedLog) -> Self {
         Self {
             before: opened.before,
@@ -31,34 +30,33 @@ impl LogOutline {
         }
     }
 
-    /// Starts again with what the store found; writes under way are forgotten.
+    /// Resets to what the store recovered, and forgets unsynced writes.
     pub fn reopen(&mut self, opened: &OpenedLog) {
         let op = self.op;
         *self = Self { op, ..Self::new(opened) };
     }
 
-    /// Becomes empty and goes on behind `base`.
+    /// Empties the log and restarts it after `base`.
     pub fn reset(&mut self, base: LogPoint) {
         self.reopen(&OpenedLog { before: base, last: base.seq, ..OpenedLog::default() });
     }
 
-    /// The record before the first.
+    /// The last compacted record.
     pub fn before(&self) -> LogPoint {
         self.before
     }
 
-    /// The last record.
     pub fn last(&self) -> LogPoint {
         let term = self.starts.last().map_or(self.before.term, |(term, _)| *term);
         LogPoint { term, seq: self.last }
     }
 
-    /// Up to here it is durable.
+    /// The last durable record.
     pub fn durable(&self) -> u64 {
         self.durable
     }
 
-    /// The term of a record; `None` if it is not there any more, or not yet.
+    /// The epoch of a record, or `None` if it precedes the base or follows the last record.
     pub fn term_at(&self, seq: u64) -> Option<ReplicaTerm> {
         if seq == self.before.seq {
             return Some(self.before.term);
@@ -69,18 +67,18 @@ impl LogOutline {
         self.starts.iter().rev().find(|(_, first)| *first <= seq).map(|(term, _)| *term)
     }
 
-    /// The point of a record.
     pub fn point(&self, seq: u64) -> Option<LogPoint> {
         self.term_at(seq).map(|term| LogPoint { term, seq })
     }
 
-    /// Whether it has this very record, or has had it.
+    /// Whether the log or its base has a record with this sequence number and epoch.
     pub fn has(&self, point: LogPoint) -> bool {
         self.term_at(point.seq) == Some(point.term)
     }
 
-    /// Appends a record behind the last; joins it to the write before if nothing came between.
+    /// Appends a record. Consecutive appends share one effect.
     pub fn append(&mut self, record: ReplicaRecord, out: &mut Vec<ReplicaEffect>) {
+        debug_assert_eq!(record.seq, self.last + 1, "an append would leave a gap in the log");
         self.last = record.seq;
         if self.starts.last().is_none_or(|(term, _)| *term != record.term) {
             self.starts.push((record.term, record.seq));
@@ -97,8 +95,9 @@ impl LogOutline {
         out.push(ReplicaEffect::Append { op: self.op, records: vec![record] });
     }
 
-    /// Removes what is behind `after`.
+    /// Removes all records after `after`.
     pub fn truncate(&mut self, after: u64, out: &mut Vec<ReplicaEffect>) {
+        debug_assert!(after >= self.before.seq, "truncated a compacted record");
         if after >= self.last {
             return;
         }
@@ -113,7 +112,7 @@ impl LogOutline {
         out.push(ReplicaEffect::Truncate { op: self.op, after });
     }
 
-    /// All writes up to this one are durable.
+    /// Marks all writes up to operation `op` as durable.
     pub fn synced(&mut self, op: u64) {
         while let Some((number, last)) = self.writes.front().copied() {
             if number > op {
@@ -121,10 +120,11 @@ impl LogOutline {
             }
             self.durable = self.durable.max(last);
             self.writes.pop_front();
+            debug_assert!(self.durable <= self.last, "a truncated record counts as durable");
         }
     }
 
-    /// The records up to this one were removed.
+    /// Moves the base to `through`, after the store has removed the records up to it.
     pub fn compacted(&mut self, through: u64) {
         let Some(point) = self.point(through) else { return };
         self.before = point;
@@ -186,7 +186,7 @@ mod tests {
         assert_eq!(log.durable(), 2);
         log.append(record(2, 3), &mut out);
         log.synced(2);
-        assert_eq!(log.durable(), 2, "the fourth record of the old term is gone");
+        assert_eq!(log.durable(), 2, "record 4 of the old epoch was truncated");
         log.synced(4);
         assert_eq!(log.durable(), 3);
     }

@@ -1,38 +1,50 @@
-//! One copy of one shard: what it does as owner, as follower, and while it catches up. Pure: a
-//! [`ReplicaEvent`] and the time go in, [`ReplicaEffect`]s come out. The caller has the store's log
-//! and values, the network, the table of shards (Raft) and the clients.
+//! Shard replication: the state machine of one replica of one shard.
 //!
-//! How to drive one:
-//! - [`ShardReplica::new`] with what the store found ([`OpenedLog`]) and how often this node has
-//!   started. Then [`ReplicaEvent::Table`] with what Raft says, at once and at every change of that
-//!   shard; then [`ReplicaEvent::Tick`] every [`TICK`]. The first table of a process must be read
-//!   behind a read barrier of Raft that the process itself asked for: an older one might name fewer
-//!   members than this node, as the owner, admitted before it started again.
-//! - [`ShardReplica::handle`] takes one event, or [`ShardReplica::write`] a record; several may be
-//!   given before [`ShardReplica::flush`] takes the effects out, so that they share messages and a
-//!   sync. Effects are to be done in order; those that take time are answered by events.
-//! - An owner takes operations while [`ShardReplica::serving`] returns an epoch. Before it answers,
-//!   also a read, the caller checks that the epoch is still the same *and* that the node's session
-//!   is live. A write's body may name [`ShardReplica::next_seq`], which the record then gets. When
-//!   [`ReplicaEffect::Settle`] says `Committed`, the record was applied by an
-//!   [`ReplicaEffect::Apply`] before it.
-//! - Messages between two nodes should come in order, and may be lost with their connection;
-//!   doubled, late and reordered ones do no harm.
+//! The protocol is primary-backup replication with an in-sync set, as in Kafka and PacificA. Raft
+//! holds only the shard table, which names each shard's epoch, primary, in-sync set and targets
+//! (the nodes that should hold a replica). Records do not pass through Raft. It differs from Kafka
+//! in three ways:
+//! - A follower acknowledges a record only after an fsync.
+//! - A new primary adopts the most up-to-date log in the in-sync set, as in Viewstamped
+//!   Replication, and then matches the followers' logs against its own, as in Raft.
+//! - A follower that the log cannot catch up is rebuilt from a *diff* of the values. Until that
+//!   completes it is *blank*, and cannot serve.
 //!
-//! Why this is safe:
-//! - A record is committed when it is durable on every member of the in-sync set, and on every
-//!   copy that this owner has proposed to admit, and the set is no smaller than the quorum. So
-//!   every member that may ever own the shard has all that was acknowledged.
-//! - A new owner asks all members of the set what they have, takes over the greatest tail, appends
-//!   a record of its own [`ReplicaTerm`](crate::wire::replicas::ReplicaTerm) and serves when that
-//!   is committed. A node that starts again in its own epoch has a new term and does all this
-//!   again.
-//! - A follower takes nothing from an older term than it has heard of or has in its log; it
-//!   removes what differs from the owner's log, and acknowledges what is durable and the same.
-//! - While an owner has proposed to hand over and does not know the outcome, it serves nobody.
+//! # Safety
+//! - A record is committed when it is durable on every member of the in-sync set and on every
+//!   replica that the primary has proposed to admit, and the set is no smaller than the quorum.
+//!   Every node that can become primary therefore has all acknowledged writes.
+//! - A new primary surveys the members' logs, adopts the most up-to-date one, appends an empty
+//!   record in its own epoch, and serves only when that record is committed.
+//! - Records and messages carry a [`ReplicaTerm`](crate::wire::replicas::ReplicaTerm), which
+//!   extends the shard's epoch with the primary's incarnation and attempt. A primary that restarts
+//!   within one shard epoch thus gets a higher epoch, and repeats the takeover.
+//! - A follower ignores messages from an epoch older than any that it has seen or logged. It
+//!   truncates records that conflict with the primary's log, and acknowledges only records that
+//!   match it and are durable.
+//! - A primary that has proposed a handover serves nothing until it knows the outcome.
+//! - Raft must reject its leader's `Promote` while the primary has a live session. Otherwise two
+//!   nodes could serve at once.
 //!
-//! The leader's `Promote` must be refused by Raft while the owner has a live session: else two
-//! nodes might serve.
+//! # Driving a replica
+//! The state machine is pure: it takes a [`ReplicaEvent`] and the time, and returns
+//! [`ReplicaEffect`]s. The caller provides the store, the network, the shard table and the clients.
+//! - Call [`ShardReplica::new`] with the recovered log ([`OpenedLog`]). Deliver
+//!   [`ReplicaEvent::Table`] immediately and whenever the shard's entry changes, and
+//!   [`ReplicaEvent::Tick`] every [`TICK`]. A process must read its first table after a Raft read
+//!   barrier that it requested itself: an older table could lack members that this node admitted as
+//!   primary before it restarted.
+//! - Call [`ShardReplica::handle`] and [`ShardReplica::write`] any number of times before
+//!   [`ShardReplica::flush`] returns the effects, so that they share messages and an fsync. Perform
+//!   the effects in order. Asynchronous effects report their results as events.
+//! - A primary accepts operations while [`ShardReplica::serving_epoch`] returns an epoch. Before it
+//!   responds, even to a read, the caller must check that the epoch is unchanged *and* that the
+//!   node's session is live.
+//! - The body of a write may refer to [`ShardReplica::next_seq`], which becomes the record's
+//!   sequence number. A [`ReplicaEffect::CompleteWrite`] that reports `Committed` follows the
+//!   [`ReplicaEffect::Apply`] of its record.
+//! - Messages between two nodes should arrive in order, and may be lost with their connection.
+//!   Duplicated, delayed and reordered messages are harmless.
 
 mod base;
 mod event;
@@ -67,70 +79,67 @@ use base::SnapshotBase;
 use follower::ReplicaFollower;
 use owner::ReplicaOwner;
 
-/// How often [`ReplicaEvent::Tick`] is due.
+/// The interval between [`ReplicaEvent::Tick`]s.
 pub const TICK: Duration = Duration::from_millis(100);
-/// Most bytes of records that are not committed; more are refused with [`WriteError::Full`].
+/// Backpressure: above this many uncommitted bytes, writes fail with [`WriteError::Full`].
 pub const MAX_UNCOMMITTED: usize = 16 << 20;
-/// Most records that are not committed.
+/// The same limit for the number of uncommitted records.
 pub const MAX_UNCOMMITTED_RECORDS: usize = 1 << 15;
 
-/// The role of a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplicaRole {
-    /// The table names this node neither as target nor as member.
+    /// This node is neither a target nor a member of the in-sync set.
     None,
-    /// It follows.
     Follower,
-    /// It owns the shard, and does not serve yet, or not any more.
+    /// The primary, while it takes over or steps down.
     Activating,
-    /// It owns the shard and serves.
+    /// The primary, serving requests.
     Serving,
-    /// It owns the shard and hands it over, and serves nobody meanwhile.
+    /// The primary, paused for a handover.
     HandingOver,
 }
 
-/// Why a write was not taken. Nothing has happened.
+/// Why a write was rejected. It had no effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
-    /// This node does not serve the shard, at this moment.
     #[error("this node does not serve the shard")]
     NotServing,
-    /// Too much is under way: wait until some of it is settled.
+    /// Retry when some of the pending writes have completed.
     #[error(
-        "more than {MAX_UNCOMMITTED} bytes or {MAX_UNCOMMITTED_RECORDS} records of the shard wait to become durable"
+        "the shard has reached its limit of {MAX_UNCOMMITTED} uncommitted bytes or \
+         {MAX_UNCOMMITTED_RECORDS} uncommitted records; retry later"
     )]
     Full,
-    /// The record is longer than a message.
-    #[error("a record has {0} bytes, and at most {MAX_BODY} fit")]
+    /// The record does not fit in one message.
+    #[error("a record of {0} bytes exceeds the limit of {MAX_BODY} bytes")]
     TooBig(usize),
 }
 
-/// What the copy does: one of its roles, with its state.
+/// The state that is specific to the replica's role.
 enum ReplicaDuty {
     None,
     Follower(ReplicaFollower),
     Owner(Box<ReplicaOwner>),
 }
 
-/// One copy of one shard.
+/// One node's replica of one shard.
 pub struct ShardReplica {
     base: SnapshotBase,
     duty: ReplicaDuty,
 }
 
 impl ShardReplica {
-    /// A copy with what the store found. It does nothing before its first table.
+    /// Creates a replica from the recovered log. It is inactive until it receives a table.
     pub fn new(me: NodeId, start: Incarnation, shard: ShardId, opened: &OpenedLog) -> Self {
         Self { base: SnapshotBase::new(me, start, shard, opened), duty: ReplicaDuty::None }
     }
 
-    /// Passes on the state of an earlier owner on this node. Call it before the first table, if
-    /// this node has owned the shard since it started.
+    /// Call this before delivering the first table, if this process has been the shard's primary
+    /// before.
     pub fn succeed(&mut self, past: PastReign) {
         self.base.past = Some(past);
     }
 
-    /// What it is.
     pub fn role(&self) -> ReplicaRole {
         match &self.duty {
             ReplicaDuty::None => ReplicaRole::None,
@@ -139,7 +148,8 @@ impl ShardReplica {
         }
     }
 
-    /// The epoch in which it may answer, if the node's session is live.
+    /// The shard epoch in which this replica may serve requests, provided that the node's session
+    /// is live.
     pub fn serving(&self) -> Option<u64> {
         match &self.duty {
             ReplicaDuty::Owner(owner) if owner.role() == ReplicaRole::Serving => {
@@ -149,7 +159,7 @@ impl ShardReplica {
         }
     }
 
-    /// The term in which it owns the shard, if it does.
+    /// This replica's epoch if it is the primary, whether or not it is serving.
     pub fn reign(&self) -> Option<ReplicaTerm> {
         match &self.duty {
             ReplicaDuty::Owner(owner) => Some(owner.term()),
@@ -157,38 +167,33 @@ impl ShardReplica {
         }
     }
 
-    /// The number that the next record gets.
+    /// The sequence number of the next record.
     pub fn next_seq(&self) -> u64 {
         self.base.log.last().seq + 1
     }
 
-    /// Up to here this copy knows the records to be committed.
+    /// The last record that this replica knows to be committed.
     pub fn committed(&self) -> u64 {
         self.base.commit
     }
 
-    /// Up to here it has ordered records to be applied.
+    /// The last record covered by a [`ReplicaEffect::Apply`].
     pub fn applied(&self) -> u64 {
         self.base.applied
     }
 
-    /// The term of the last record, for tools.
-    pub fn last_term(&self) -> ReplicaTerm {
-        self.base.log.last().term
-    }
-
-    /// The last table.
+    /// The shard's latest entry in the shard table.
     pub fn table(&self) -> Option<&ShardEntry> {
         self.base.table.as_ref()
     }
 
-    /// Why this copy is not in use, if so.
+    /// The failure that took this replica out of service, if any.
     pub fn failure(&self) -> Option<&str> {
         self.base.failed.as_deref()
     }
 
-    /// Whether it owns the shard, cannot serve it, and no other copy can take over: all were tried,
-    /// or there are none.
+    /// Whether this is a failed primary that no other replica can replace, because there is none or
+    /// promotion has already been tried.
     pub fn is_stuck(&self) -> bool {
         let ReplicaDuty::Owner(owner) = &self.duty else { return false };
         let members = self.base.table.as_ref().map_or(0, |table| table.in_sync.len());
@@ -196,8 +201,8 @@ impl ShardReplica {
         self.base.failed.is_some() && (members <= 1 || tried)
     }
 
-    /// Appends a record; returns its number, [`ShardReplica::next_seq`]. The ticket is settled
-    /// later.
+    /// Appends a record and returns its sequence number. A later [`ReplicaEffect::CompleteWrite`]
+    /// reports the result under `ticket`.
     pub fn write(&mut self, ticket: WriteTicket, body: Bytes) -> Result<u64, WriteError> {
         match &mut self.duty {
             ReplicaDuty::Owner(owner) => owner.write(&mut self.base, ticket, body),
@@ -205,12 +210,12 @@ impl ShardReplica {
         }
     }
 
-    /// The store has removed the log up to this record.
+    /// Reports that the store has removed the log up to and including record `through`.
     pub fn compacted(&mut self, through: u64) {
         self.base.log.compacted(through.min(self.base.applied));
     }
 
-    /// Takes an event. Returns an error when a peer sent what no honest peer sends.
+    /// Processes an event. Fails if a peer's message violates the protocol.
     pub fn handle(&mut self, now: Instant, event: ReplicaEvent) -> Result<(), MalformedMessage> {
         match event {
             ReplicaEvent::Table(table) => self.table_changed(now, table),
@@ -269,13 +274,18 @@ impl ShardReplica {
         Ok(())
     }
 
-    /// Returns the effects to carry out, in order.
+    /// Returns the effects to perform, in order.
     pub fn flush(&mut self, now: Instant) -> Vec<ReplicaEffect> {
         match &mut self.duty {
             ReplicaDuty::None => {}
             ReplicaDuty::Follower(follower) => follower.flush(&mut self.base),
             ReplicaDuty::Owner(owner) => owner.flush(&mut self.base, now),
         }
+        debug_assert!(self.base.applied <= self.base.commit, "applied an uncommitted record");
+        debug_assert!(
+            self.base.failed.is_none() || self.serving().is_none(),
+            "a failed replica is serving"
+        );
         std::mem::take(&mut self.base.out)
     }
 
@@ -301,7 +311,7 @@ impl ShardReplica {
             owner.deposed(&mut self.base);
         }
         if owns {
-            // Terms of another epoch differ anyway.
+            // Attempts only need to be unique within one shard epoch.
             self.base.attempt = 0;
             let past = self.base.past.take().filter(|past| past.term.epoch() == epoch);
             let owner = match past {
@@ -314,7 +324,7 @@ impl ShardReplica {
                 ReplicaDuty::Follower(follower) => follower.table_changed(&self.base, now),
                 _ => {
                     let mut follower = ReplicaFollower::new(now);
-                    // A new owner may have asked before this copy knew of it.
+                    // Announce this replica, in case it missed the new primary's probe.
                     follower.tick(&mut self.base, now);
                     self.duty = ReplicaDuty::Follower(follower);
                 }

@@ -1,4 +1,4 @@
-//! The owner of a shard: takes records, sends them to the other copies, and commits them.
+//! The primary role: accepts writes, replicates them to the followers, and commits them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Instant;
@@ -17,36 +17,34 @@ use crate::id::NodeId;
 use crate::wire::MalformedMessage;
 use crate::wire::replicas::{MAX_BODY, ReplicaMessage, ReplicaMessageKind, ReplicaTerm};
 
-/// The stage of an owner.
 pub enum OwnerStage {
-    /// Asks the members for the state of their logs.
+    /// Asking the members for the state of their logs.
     Asking(TailSurvey),
-    /// Takes over a tail that is greater than its own.
+    /// Fetching the tail of a log that is more up to date than its own.
     Adopting(TailAdoption),
-    /// Makes its first record durable on the set.
-    Settling { first: u64 },
-    /// Serves.
+    /// Waiting for the first record of its epoch to commit.
+    Settling {
+        first: u64,
+    },
     Serving,
-    /// Its copy is damaged, so another node must own the shard.
+    /// This replica is damaged or too far behind, so another one should become primary.
     StandingBack,
 }
 
-/// A record that is not committed.
 struct UncommittedRecord {
     seq: u64,
     bytes: usize,
     ticket: Option<WriteTicket>,
 }
 
-/// The copy that owns its shard.
 pub struct ReplicaOwner {
     pub term: ReplicaTerm,
     pub stage: OwnerStage,
     pub handing: Option<HandoverStage>,
     pub proposals: ShardChangeProposals,
     pub copies: BTreeMap<NodeId, FollowerProgress>,
-    /// Copies that must have a record before it is committed, because they were proposed and may be
-    /// members by now.
+    /// Replicas whose admission has been proposed. They may already be members, so commits wait for
+    /// them.
     pub admitting: BTreeSet<NodeId>,
     pub window: RecordWindow,
     open: VecDeque<UncommittedRecord>,
@@ -55,10 +53,11 @@ pub struct ReplicaOwner {
 }
 
 impl ReplicaOwner {
-    /// A new owner, which asks the others first.
+    /// Starts a takeover by surveying the members.
     pub fn new(base: &mut SnapshotBase, now: Instant) -> Self {
-        let epoch = base.table.as_ref().map_or(0, |table| table.epoch);
-        let term = ReplicaTerm::new(epoch, base.start, base.attempt);
+        let table = base.table.as_ref().expect("only a table makes a replica the primary");
+        debug_assert_eq!(table.owner, base.me, "the table names another primary");
+        let term = ReplicaTerm::new(table.epoch, base.start, base.attempt);
         base.promised = base.promised.max(term);
         let mut owner = Self {
             term,
@@ -79,14 +78,14 @@ impl ReplicaOwner {
         owner
     }
 
-    /// An owner that continues after an earlier one of this node and epoch: under a new term, and
-    /// with that one's open proposal as its own.
+    /// Succeeds an earlier primary of this process and shard epoch. Uses the next attempt number,
+    /// and inherits any pending proposal.
     pub fn after(past: PastReign, base: &mut SnapshotBase, now: Instant) -> Self {
         match past.term.attempt().checked_add(1) {
             Some(attempt) => base.attempt = attempt,
             None => {
                 base.attempt = past.term.attempt();
-                base.failed = Some("its owner began anew too often".into());
+                base.failed = Some("the primary restarted too many times in one epoch".into());
             }
         }
         let mut owner = Self::new(base, now);
@@ -97,7 +96,6 @@ impl ReplicaOwner {
         owner
     }
 
-    /// Its role.
     pub fn role(&self) -> ReplicaRole {
         match &self.stage {
             OwnerStage::Serving if !self.hands_over() => ReplicaRole::Serving,
@@ -106,18 +104,17 @@ impl ReplicaOwner {
         }
     }
 
-    /// Its term.
     pub fn term(&self) -> ReplicaTerm {
         self.term
     }
 
-    /// A round that was not used before.
+    /// Returns an unused round number. A new round lets the primary ignore a follower's responses
+    /// to earlier messages.
     pub fn round(&mut self) -> u64 {
         self.rounds += 1;
         self.rounds
     }
 
-    /// Takes a record.
     pub fn write(
         &mut self,
         base: &mut SnapshotBase,
@@ -136,13 +133,17 @@ impl ReplicaOwner {
         Ok(self.append(base, Some(ticket), body))
     }
 
-    /// Appends a record of its own.
+    /// Appends a record in this primary's epoch, and returns its sequence number.
     pub fn append(
         &mut self,
         base: &mut SnapshotBase,
         ticket: Option<WriteTicket>,
         body: Bytes,
     ) -> u64 {
+        debug_assert!(
+            matches!(self.stage, OwnerStage::Settling { .. } | OwnerStage::Serving),
+            "appended a record before adopting the most up-to-date log"
+        );
         let (seq, bytes) = (base.log.last().seq + 1, body.len());
         let record = ReplicaRecord { term: self.term, seq, body };
         self.window.push(record.clone());
@@ -152,7 +153,6 @@ impl ReplicaOwner {
         seq
     }
 
-    /// A peer spoke.
     pub fn message(
         &mut self,
         base: &mut SnapshotBase,
@@ -169,9 +169,9 @@ impl ReplicaOwner {
         if term != self.term {
             return Ok(());
         }
-        // Its disk may have lost records that it had sent, so others may have more of this term.
-        // Their answers say nothing about the log as it is now. The owner starts again under
-        // another term.
+        // A failed disk may have lost records that were already sent, so followers can be ahead
+        // within this epoch, and their responses do not describe the current log. The primary will
+        // restart in a new epoch.
         let of_the_log = matches!(
             what,
             ReplicaMessageKind::Ack { .. }
@@ -198,7 +198,7 @@ impl ReplicaOwner {
         Ok(())
     }
 
-    /// The same epoch in another revision.
+    /// Handles a new revision of the table within the same shard epoch.
     pub fn table_changed(&mut self, base: &mut SnapshotBase, now: Instant) {
         self.proposals_after_change(base);
         if let Some(table) = &base.table {
@@ -210,12 +210,12 @@ impl ReplicaOwner {
         self.connect_all(base, now);
     }
 
-    /// A new connection: what was on the old one is lost.
+    /// Messages on the previous connection are lost, so this schedules their retransmission.
     pub fn connected(&mut self, base: &SnapshotBase, now: Instant, node: NodeId) {
         if let Some(copy) = self.copies.get_mut(&node) {
             let next = copy.resume_at(base.log.last().seq);
             match copy.way {
-                // The copy asks again by itself.
+                // The follower repeats its request when it receives `BeginDiff` again.
                 super::progress::CatchUpMode::Difference(_) => copy.sent = None,
                 _ => copy.probe(next),
             }
@@ -225,7 +225,6 @@ impl ReplicaOwner {
         }
     }
 
-    /// Time passed.
     pub fn tick(&mut self, base: &mut SnapshotBase, now: Instant) {
         match &self.stage {
             OwnerStage::Asking(_) => self.ask(base, now),
@@ -245,7 +244,7 @@ impl ReplicaOwner {
         self.propose_again(base, now);
     }
 
-    /// Commits what is durable on all copies that must have it.
+    /// Commits the records that are durable on all members and on all replicas being admitted.
     fn commit(&mut self, base: &mut SnapshotBase) {
         let first = match self.stage {
             OwnerStage::Settling { first } => first,
@@ -274,10 +273,11 @@ impl ReplicaOwner {
                 base.out.push(ReplicaEffect::Settle { ticket, outcome });
             }
         }
+        debug_assert!(!self.open.is_empty() || self.bytes == 0, "uncommitted bytes have leaked");
         self.window.trim(commit);
     }
 
-    /// Commits, hands over, sends.
+    /// Commits records, advances a handover, and sends pending records.
     pub fn flush(&mut self, base: &mut SnapshotBase, now: Instant) {
         self.commit(base);
         if self.handing.is_some() {
@@ -286,7 +286,7 @@ impl ReplicaOwner {
         self.send_all(base, now);
     }
 
-    /// Reports all waiting writes as lost: they may or may not be done later.
+    /// Reports all pending writes as indeterminate.
     fn lose_tickets(&mut self, base: &mut SnapshotBase) {
         for ticket in self.open.drain(..).filter_map(|open| open.ticket) {
             base.out.push(ReplicaEffect::Settle { ticket, outcome: WriteResult::Lost });
@@ -294,13 +294,12 @@ impl ReplicaOwner {
         self.bytes = 0;
     }
 
-    /// Another node owns the shard.
     pub fn deposed(&mut self, base: &mut SnapshotBase) {
         self.lose_tickets(base);
     }
 
-    /// Its disk works again, and no other node took over the shard. It starts again under another
-    /// term, since others may have records of this term that it has lost.
+    /// Restarts the takeover if the disk has recovered and no other node was promoted. This needs a
+    /// new epoch, because followers may hold records of the old one that this replica has lost.
     fn begin_anew(&mut self, base: &mut SnapshotBase, now: Instant) {
         if base.failed.is_some() || base.blank || !self.may_propose(now) {
             return;
@@ -310,7 +309,7 @@ impl ReplicaOwner {
         *self = Self::new(base, now);
     }
 
-    /// Its copy is damaged: stops serving.
+    /// Stops serving because this replica has failed.
     pub fn stand_back(&mut self, base: &mut SnapshotBase) {
         self.lose_tickets(base);
         self.handing = None;

@@ -1,64 +1,62 @@
-//! What an owner knows of another copy, and the messages on their way to it.
+//! The primary's record of one follower's progress, with flow control.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use crate::wire::replicas::LogPoint;
 
-/// Most bytes on the way to a copy.
+/// The flow control window per follower, in bytes.
 pub const MAX_INFLIGHT: usize = 4 << 20;
-/// Most messages on the way to a copy.
+/// The flow control window per follower, in messages.
 pub const MAX_MESSAGES: usize = 64;
-/// After this long without an answer, messages count as lost.
+/// Messages that are unanswered for this long are considered lost.
 pub const RESEND: Duration = Duration::from_millis(300);
-/// How often a copy that has all records gets a message.
+/// How often an up-to-date follower receives an empty append.
 pub const BEAT: Duration = Duration::from_secs(5);
-/// A member that owes an answer for this long is dropped from the set. Its session may still be
-/// live, if only the connection between it and the owner is cut.
+/// A member that does not respond for this long is dropped from the in-sync set. Its session may
+/// still be live if only its link to the primary is down.
 pub const SILENT: Duration = Duration::from_secs(5);
-/// For a copy that was silent for this long, neither the log nor a difference is kept.
+/// A follower that has been silent for this long no longer delays log compaction.
 pub const ABSENT: Duration = Duration::from_secs(60);
 
-/// How a copy is brought up to date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CatchUpMode {
-    /// One message at a time, until its place in the log is found.
+    /// Sending one message at a time, to find where the logs match.
     Probing,
-    /// By the log.
+    /// Pipelining records from the log.
     Streaming,
-    /// By a difference; then by the log behind this point.
+    /// Sending a diff, after which the log continues from this point.
     Difference(LogPoint),
 }
 
-/// An owner's view of another copy.
 #[derive(Debug)]
 pub struct FollowerProgress {
-    /// Drawn again whenever all starts again.
+    /// Changes whenever replication to this follower restarts.
     pub round: u64,
     pub way: CatchUpMode,
     /// The next record to send.
     pub next: u64,
-    /// The record at which it was probed last; `next` grows when more is sent.
+    /// The value of `next` at the last probe.
     pub probed: u64,
-    /// Up to here its log is durable and the same as the owner's.
+    /// The follower's log is durable and matches the primary's up to this record.
     pub matched: u64,
-    /// The commit position that it was told last.
+    /// The commit point most recently sent.
     pub told: u64,
-    /// Ends and sizes of what is on the way.
+    /// The last record and the size of each unacknowledged message.
     inflight: VecDeque<(u64, usize)>,
     bytes: usize,
-    /// A read of the log for it, since then.
+    /// When the pending log read for this follower started.
     pub reading: Option<Instant>,
-    /// The part that the store makes for it, and since when.
+    /// The number of the diff part that the store is exporting, and when it started.
     pub exporting: Option<(u64, Instant)>,
     pub sent: Option<Instant>,
     pub heard: Instant,
-    /// It owes an answer since then.
+    /// When the oldest unanswered message was sent.
     owes: Option<Instant>,
 }
 
 impl FollowerProgress {
-    /// The view of an unknown copy, which is probed at the end of the owner's log.
+    /// A follower whose log is unknown, to be probed at `next`.
     pub fn new(round: u64, next: u64, now: Instant) -> Self {
         Self {
             round,
@@ -77,13 +75,13 @@ impl FollowerProgress {
         }
     }
 
-    /// Starts again in this way, from `next`.
+    /// Discards all progress, and starts a new round at `next`.
     pub fn restart(&mut self, round: u64, way: CatchUpMode, next: u64) {
         let heard = self.heard;
         *self = Self { way, heard, ..Self::new(round, next, heard) };
     }
 
-    /// Whether something more may be sent at once.
+    /// Whether flow control allows another message.
     pub fn has_room(&self) -> bool {
         match self.way {
             CatchUpMode::Probing => self.inflight.is_empty(),
@@ -94,7 +92,7 @@ impl FollowerProgress {
         }
     }
 
-    /// Notes a message with records up to `last`.
+    /// Records a sent message that ends with record `last`.
     pub fn sent(&mut self, last: u64, bytes: usize, now: Instant) {
         self.inflight.push_back((last, bytes));
         self.bytes += bytes;
@@ -103,18 +101,17 @@ impl FollowerProgress {
         self.owes.get_or_insert(now);
     }
 
-    /// A message of it came.
     pub fn hear(&mut self, now: Instant) {
         self.heard = now;
         self.owes = None;
     }
 
-    /// Whether it has not answered for long.
+    /// Whether a response has been outstanding for [`UNRESPONSIVE_TIMEOUT`].
     pub fn is_silent(&self, now: Instant) -> bool {
         self.owes.is_some_and(|since| now >= since + SILENT)
     }
 
-    /// It has everything up to here.
+    /// Records an acknowledgement of everything up to `through`.
     pub fn acked(&mut self, through: u64, now: Instant) {
         self.hear(now);
         self.matched = self.matched.max(through);
@@ -127,9 +124,10 @@ impl FollowerProgress {
             self.bytes -= bytes;
             self.inflight.pop_front();
         }
+        debug_assert!(!self.inflight.is_empty() || self.bytes == 0, "in-flight bytes have leaked");
     }
 
-    /// Messages were lost, or do not fit its log: continues from `next`, one message at a time.
+    /// Returns to probing at `next`, after lost messages or a log mismatch.
     pub fn probe(&mut self, next: u64) {
         self.way = CatchUpMode::Probing;
         (self.next, self.probed) = (next, next);
@@ -138,13 +136,13 @@ impl FollowerProgress {
         self.reading = None;
     }
 
-    /// Where to start again: after its last known record, or at the end of the log to find out what
-    /// it has.
+    /// Where to probe: after the last matched record, or at the end of the log if nothing has
+    /// matched yet.
     pub fn resume_at(&self, last: u64) -> u64 {
         if self.matched == 0 { last + 1 } else { self.matched.min(last) + 1 }
     }
 
-    /// Whether what was sent last should have been answered.
+    /// Whether unanswered messages should be retransmitted.
     pub fn is_overdue(&self, now: Instant) -> bool {
         let waits = !self.inflight.is_empty() || matches!(self.way, CatchUpMode::Difference(_));
         waits && self.sent.is_none_or(|sent| now >= sent + RESEND) && now >= self.heard + RESEND

@@ -1,6 +1,6 @@
-//! The changes that an owner proposes: to admit a copy that has caught up, to drop one that is
-//! damaged or silent. It makes one proposal at a time. One without a known outcome is repeated
-//! unchanged until the table shows the outcome.
+//! The primary's proposals to Raft: admitting a replica that has caught up, dropping a damaged or
+//! unresponsive member, and promoting a successor. Only one proposal is pending at a time. If its
+//! outcome is unknown, it is retried unchanged until the table shows the outcome.
 
 use std::time::{Duration, Instant};
 
@@ -12,34 +12,32 @@ use super::progress::CatchUpMode;
 use crate::id::NodeId;
 use crate::wire::shards::{ShardChange, ShardStep};
 
-/// Pause after a proposal that failed, and before a damaged copy gives the shard away for the
-/// second time. It doubles a few times.
+/// The delay after a proposal completes. It is also the initial delay before a failed replica
+/// proposes a successor again, which doubles up to [`MAX_BACKOFF_DOUBLINGS`] times.
 const PAUSE: Duration = Duration::from_secs(1);
 const DOUBLINGS: u32 = 6;
 
-/// A proposal under way.
 struct OpenShardChange {
     change: ShardChange,
-    /// Whether Raft has it at this moment.
+    /// Whether an attempt is awaiting Raft's response.
     asked: bool,
-    /// Whether an earlier attempt may still succeed.
+    /// Whether an earlier attempt may still take effect.
     doubt: bool,
 }
 
-/// The proposals of an owner.
 pub struct ShardChangeProposals {
     open: Option<OpenShardChange>,
     /// Nothing is proposed before this time.
     after: Instant,
-    /// The damaged member that is to be dropped.
+    /// A member that must be dropped because it lost data.
     damaged: Option<NodeId>,
-    /// The node that was proposed last as the owner instead of this one.
+    /// The successor that was proposed last.
     tried: Option<NodeId>,
 }
 
 impl ShardChangeProposals {
-    /// No proposals yet. When the copies of all members are damaged, each gives the shard to the
-    /// next, and waits longer each time.
+    /// If all members have failed, each promotes the next. The exponential backoff keeps the shard
+    /// from circulating rapidly among them.
     pub fn new(given_away: u32, now: Instant) -> Self {
         let times = given_away.checked_sub(1).map_or(0, |again| 1 << again.min(DOUBLINGS));
         Self { open: None, after: now + PAUSE * times, damaged: None, tried: None }
@@ -47,17 +45,16 @@ impl ShardChangeProposals {
 }
 
 impl ReplicaOwner {
-    /// Whether something may be proposed.
     pub fn may_propose(&self, now: Instant) -> bool {
         self.proposals.open.is_none() && now >= self.proposals.after
     }
 
-    /// Whether the outcome of a proposal is open.
     pub fn is_proposing(&self) -> bool {
         self.proposals.open.is_some()
     }
 
-    /// Proposes from the table as it is.
+    /// Proposes a change to the current revision, unless a proposal is pending or the backoff has
+    /// not elapsed.
     pub fn propose(&mut self, base: &mut SnapshotBase, now: Instant, step: ShardStep) {
         let Some(table) = base.table.as_ref().filter(|_| self.may_propose(now)) else { return };
         let change = ShardChange { shard: base.shard, was: table.revision, step };
@@ -65,18 +62,18 @@ impl ReplicaOwner {
         self.proposals.open = Some(OpenShardChange { change, asked: true, doubt: false });
     }
 
-    /// Takes over a proposal of the previous owner without a known outcome.
+    /// Inherits the previous primary's proposal, whose outcome is unknown.
     pub fn take_up(&mut self, change: ShardChange) {
         match change.step {
             ShardStep::Admit { node } => drop(self.admitting.insert(node)),
             ShardStep::Promote { .. } => self.handing = Some(HandoverStage::Proposed),
-            // If it succeeds later after all, it does no harm.
+            // These are harmless if they take effect later.
             ShardStep::Found { .. } | ShardStep::Aim { .. } | ShardStep::Drop { .. } => return,
         }
         self.proposals.open = Some(OpenShardChange { change, asked: false, doubt: true });
     }
 
-    /// Repeats a proposal without a known outcome.
+    /// Resubmits a proposal whose outcome is unknown.
     pub fn propose_again(&mut self, base: &mut SnapshotBase, now: Instant) {
         let Some(open) = self.proposals.open.as_mut() else { return };
         if !open.asked && now >= self.proposals.after {
@@ -85,7 +82,6 @@ impl ReplicaOwner {
         }
     }
 
-    /// Takes the outcome of a proposal.
     pub fn proposed(
         &mut self,
         base: &SnapshotBase,
@@ -99,7 +95,7 @@ impl ReplicaOwner {
         open.asked = false;
         open.doubt |= outcome == ProposalOutcome::Unknown;
         self.proposals.after = now + PAUSE;
-        // If a drop succeeds later after all, it does no harm.
+        // A drop is harmless if it takes effect later.
         let harmless = matches!(change.step, ShardStep::Drop { .. });
         let unchanged = base.table.as_ref().is_some_and(|table| table.revision == change.was);
         if outcome == ProposalOutcome::Refused && unchanged && (harmless || !open.doubt) {
@@ -107,7 +103,7 @@ impl ReplicaOwner {
         }
     }
 
-    /// The outcome of the open proposal is known.
+    /// Clears the pending proposal, which can no longer take effect.
     fn close_proposal(&mut self, now: Instant) {
         self.proposals.open = None;
         self.admitting.clear();
@@ -117,7 +113,7 @@ impl ReplicaOwner {
         }
     }
 
-    /// The table has a newer revision, which settles proposals from earlier ones.
+    /// Closes a proposal that was based on an earlier revision of the table.
     pub fn proposals_after_change(&mut self, base: &SnapshotBase) {
         let Some(table) = &base.table else { return };
         let over =
@@ -128,7 +124,8 @@ impl ReplicaOwner {
         }
     }
 
-    /// Proposes what is due.
+    /// Proposes to drop a damaged or unresponsive member, or else to admit a replica that has
+    /// caught up.
     pub fn propose_due(&mut self, base: &mut SnapshotBase, now: Instant) {
         if !self.may_propose(now) || self.hands_over() {
             return;
@@ -154,24 +151,26 @@ impl ReplicaOwner {
                 && copy.is_some_and(|c| c.way == CatchUpMode::Streaming && c.matched >= needed)
         };
         if let Some(node) = table.targets.iter().find(ready).copied() {
-            // From now on it must have a record before that is committed. So once Raft admits it,
-            // it has all of them.
+            // From now on commits wait for this replica, so it has every committed record when Raft
+            // admits it.
+            debug_assert!(self.admitting.is_empty(), "an admission outlived its proposal");
             self.admitting.insert(node);
             self.propose(base, now, ShardStep::Admit { node });
         }
     }
 
-    /// A copy's disk failed.
+    /// Handles a follower's report that its disk has failed.
     pub fn failed(&mut self, base: &mut SnapshotBase, now: Instant, from: NodeId) {
         if let Some(copy) = self.copies.get_mut(&from) {
             copy.hear(now);
         }
-        // While the owner takes over, it needs the logs of all members: the damaged one is dropped
-        // by Raft, or recovers.
+        // A takeover needs the logs of all members, so it waits until Raft drops this one or it
+        // recovers.
         self.lacks_much(base, now, from);
     }
 
-    /// A member has lost what it had acknowledged: others must not wait for it.
+    /// Proposes to drop a member that has lost acknowledged records, so that commits do not wait
+    /// for it.
     pub fn lacks_much(&mut self, base: &mut SnapshotBase, now: Instant, node: NodeId) {
         if base.table.as_ref().is_some_and(|table| table.in_sync.contains(&node)) {
             self.proposals.damaged = Some(node);
@@ -179,13 +178,12 @@ impl ReplicaOwner {
         }
     }
 
-    /// Its disk works again, so it no longer waits because of earlier attempts to give the shard
-    /// away.
+    /// The disk has recovered, so the backoff from proposing successors no longer applies.
     pub fn reopened(&mut self, now: Instant) {
         self.proposals.after = now;
     }
 
-    /// This copy is damaged: proposes one member after the other as the owner.
+    /// If this replica is damaged, proposes each other member in turn as the primary.
     pub fn give_away(&mut self, base: &mut SnapshotBase, now: Instant) {
         let damaged = base.failed.is_some() || base.blank;
         let may = damaged && self.may_propose(now);

@@ -1,4 +1,4 @@
-//! The messages between an owner and the other copies.
+//! The primary's side of log replication and diff transfer.
 
 use std::time::Instant;
 
@@ -18,7 +18,7 @@ impl ReplicaOwner {
         matches!(self.stage, OwnerStage::Settling { .. } | OwnerStage::Serving)
     }
 
-    /// Begins to send to every node that should have a copy.
+    /// Starts to track every member and target that is not tracked yet.
     pub fn connect_all(&mut self, base: &SnapshotBase, now: Instant) {
         let Some(table) = base.table.as_ref().filter(|_| self.leads()) else { return };
         for node in table.in_sync.iter().chain(&table.targets).filter(|node| **node != base.me) {
@@ -30,7 +30,7 @@ impl ReplicaOwner {
         }
     }
 
-    /// A copy has begun, or knows nothing of this owner.
+    /// Restarts replication to a follower that has just started or has not heard from this primary.
     pub fn hello(&mut self, base: &mut SnapshotBase, now: Instant, from: NodeId) {
         if let OwnerStage::Asking(asking) = &mut self.stage {
             asking.again(now);
@@ -47,7 +47,7 @@ impl ReplicaOwner {
         self.copies.get_mut(&from).filter(|copy| copy.round == round)
     }
 
-    /// A copy has all records up to here.
+    /// Handles a follower's acknowledgement of all records up to `through`.
     pub fn acked(
         &mut self,
         base: &SnapshotBase,
@@ -58,18 +58,18 @@ impl ReplicaOwner {
         let last = base.log.last().seq;
         let Some(copy) = self.current(from, round) else { return Ok(()) };
         if through > last {
-            let why = format!("{through} of {last} records");
-            return Err(MalformedMessage { what: "acknowledgement of a shard's records", why });
+            let why = format!("record {through} is beyond the end of the log at {last}");
+            return Err(MalformedMessage { what: "shard acknowledgement", why });
         }
         match copy.way {
-            // This is about the log before the difference.
-            CatchUpMode::Difference(base) if through < base.seq => {}
+            // The acknowledgement predates the diff.
+            CatchUpMode::Difference(point) if through < point.seq => {}
             _ => copy.acked(through, now),
         }
         Ok(())
     }
 
-    /// A copy's log does not fit what it was sent.
+    /// Handles a follower's report that an append did not match its log.
     pub fn behind(
         &mut self,
         base: &mut SnapshotBase,
@@ -83,14 +83,14 @@ impl ReplicaOwner {
             return;
         }
         if !held.blank && held.last.seq < copy.matched {
-            // Either the message is late, or the copy has lost what it acknowledged: asks it again.
+            // Either the message is stale, or the follower has lost acknowledged records. Probe it
+            // again.
             return self.hello(base, now, from);
         }
         let before = base.log.before().seq;
         match base.common(&held) {
             Some(point) => copy.probe(point.seq + 1),
-            // The copy may have the record before the log's first one, without knowing that it is
-            // committed.
+            // The follower may have the base record without knowing that it is committed.
             None if !held.blank && held.last.seq >= before && copy.probed != before + 1 => {
                 copy.probe(before + 1);
             }
@@ -98,7 +98,7 @@ impl ReplicaOwner {
         }
     }
 
-    /// The log does not reach back to what a copy has.
+    /// Starts a diff for a follower that the log cannot catch up.
     pub fn begin_difference(&mut self, base: &mut SnapshotBase, now: Instant, node: NodeId) {
         let Some(point) = base.log.point(base.applied) else { return };
         let round = self.round();
@@ -108,7 +108,7 @@ impl ReplicaOwner {
         }
     }
 
-    /// A copy wants a part of its difference.
+    /// Handles a follower's request for a part of its diff.
     pub fn wanted(
         &mut self,
         base: &mut SnapshotBase,
@@ -116,7 +116,7 @@ impl ReplicaOwner {
         (to, round, number): (NodeId, u64, u64),
         request: Bytes,
     ) {
-        // The values of a damaged copy may lack what the difference should contain.
+        // A failed primary's values may lack records that the diff must contain.
         let leads = self.leads();
         let Some(copy) = self.current(to, round).filter(|_| leads) else { return };
         copy.hear(now);
@@ -127,7 +127,7 @@ impl ReplicaOwner {
         }
     }
 
-    /// The store made a part.
+    /// Sends a part that the store has exported.
     pub fn exported(
         &mut self,
         base: &mut SnapshotBase,
@@ -141,7 +141,7 @@ impl ReplicaOwner {
         }
     }
 
-    /// Sends each copy as many records as fit.
+    /// Sends each follower as many records as flow control allows.
     pub fn send_all(&mut self, base: &mut SnapshotBase, now: Instant) {
         if !self.leads() {
             return;
@@ -174,7 +174,7 @@ impl ReplicaOwner {
                 return;
             }
             if base.log.term_at(next - 1).is_none() {
-                // The log begins later by now, so the copy is asked for what it has.
+                // The preceding record has been compacted, so find out what the follower has.
                 copy.probe(last + 1);
                 continue;
             }
@@ -207,7 +207,7 @@ impl ReplicaOwner {
         base.send(node, self.term, copy.round, what, body);
     }
 
-    /// The log was read for a copy.
+    /// Sends records that were read from the log for a follower.
     pub fn read(
         &mut self,
         base: &mut SnapshotBase,
@@ -217,7 +217,7 @@ impl ReplicaOwner {
     ) {
         let leads = self.leads();
         let Some(copy) = self.current(to, round).filter(|_| leads) else { return };
-        // Otherwise the read belongs to an attempt that was given up.
+        // Ignore a read that belongs to an abandoned attempt.
         if copy.reading.take().is_none() || copy.next != from {
             return;
         }
@@ -233,7 +233,8 @@ impl ReplicaOwner {
         self.append_to(base, now, to, (heads, body));
     }
 
-    /// Sends lost messages again, and a message now and then to copies that have everything.
+    /// Retransmits lost messages, and sends heartbeats and new commit points to up-to-date
+    /// followers.
     pub fn resend(&mut self, base: &mut SnapshotBase, now: Instant) {
         self.connect_all(base, now);
         let last = base.log.last().seq;
@@ -257,7 +258,8 @@ impl ReplicaOwner {
         }
     }
 
-    /// The record up to which all copies have the log, without those that are absent for long.
+    /// The last record that no follower needs, ignoring those that have been silent for
+    /// [`LOG_RETENTION_TIMEOUT`].
     fn keep(&self, base: &SnapshotBase, now: Instant) -> u64 {
         let present = self.copies.values().filter(|copy| now < copy.heard + ABSENT);
         let held = present.map(|copy| match copy.way {
@@ -267,7 +269,7 @@ impl ReplicaOwner {
         held.fold(base.applied, u64::min)
     }
 
-    /// Lets the store remove records that all copies have.
+    /// Allows the store to remove the records that no follower needs.
     pub fn compact(&mut self, base: &mut SnapshotBase, now: Instant) {
         let through = self.keep(base, now);
         if through > base.log.before().seq {

@@ -1,9 +1,11 @@
-//! How an owner begins: it asks all members of the set for the state of their logs, adopts the
-//! greatest tail, and appends a record of its own term. It waits for a member that does not answer
-//! until Raft drops it, and proposes that after a while. Where the set would be too small without
-//! the member, the owner continues alone if it is sure to have all committed records, as each
-//! member should. It does so at once if the silent members are no longer targets: the leader has
-//! given up on them, and their replacements cannot catch up before the owner continues.
+//! Takeover by a new primary: it surveys the logs of all members, adopts the most up-to-date one,
+//! and appends a record in its own epoch.
+//!
+//! The primary waits for an unresponsive member until Raft drops it, which the primary proposes
+//! after a timeout. If the in-sync set would fall below the quorum without that member, the primary
+//! proceeds without it, provided that it is known to hold all committed records. It skips the
+//! timeout if the unresponsive members are no longer targets: the Raft leader has replaced them,
+//! and the replacements cannot catch up until the takeover completes.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -19,7 +21,7 @@ use crate::wire::MalformedMessage;
 use crate::wire::replicas::{HeldLog, LogPoint, RecordHead, ReplicaMessageKind};
 use crate::wire::shards::ShardStep;
 
-/// The answers of the members.
+/// The members' responses so far.
 pub struct TailSurvey {
     held: BTreeMap<NodeId, HeldLog>,
     at: Instant,
@@ -27,25 +29,25 @@ pub struct TailSurvey {
 }
 
 impl TailSurvey {
-    /// No member has answered.
     pub fn new(now: Instant) -> Self {
         Self { held: BTreeMap::new(), at: now, since: now }
     }
 
-    /// Asks again at once.
+    /// Makes the next probe due immediately.
     pub fn again(&mut self, now: Instant) {
         self.at = now;
     }
 }
 
-/// The tail that is adopted, and from whom.
+/// The progress of fetching another member's log tail.
 pub struct TailAdoption {
     from: NodeId,
     until: LogPoint,
-    /// Up to here the tail was merged; after that, the own log may differ.
+    /// The last record merged. The local log may still differ after it.
     merged: Option<LogPoint>,
-    /// When to ask again for the next piece, and when to ask other members.
+    /// When to repeat the fetch.
     at: Instant,
+    /// When to abandon this member and survey again.
     over: Instant,
 }
 
@@ -55,7 +57,7 @@ impl ReplicaOwner {
         members.filter(|node| **node != base.me).copied().collect()
     }
 
-    /// Asks those that have not answered, when it is time.
+    /// Probes the members that have not responded, if a probe is due.
     pub fn ask(&mut self, base: &mut SnapshotBase, now: Instant) {
         let (term, round) = (self.term, self.round());
         let OwnerStage::Asking(asking) = &mut self.stage else { return };
@@ -77,7 +79,6 @@ impl ReplicaOwner {
         self.decide(base, now);
     }
 
-    /// A member answered.
     pub fn position(&mut self, base: &mut SnapshotBase, now: Instant, from: NodeId, held: HeldLog) {
         let OwnerStage::Asking(asking) = &mut self.stage else { return };
         if base.table.as_ref().is_some_and(|table| table.in_sync.contains(&from)) {
@@ -86,7 +87,7 @@ impl ReplicaOwner {
         }
     }
 
-    /// Continues when all members have answered.
+    /// Proceeds with the takeover if enough members have responded.
     pub fn decide(&mut self, base: &mut SnapshotBase, now: Instant) {
         let OwnerStage::Asking(asking) = &self.stage else { return };
         let others = Self::others(base);
@@ -103,7 +104,7 @@ impl ReplicaOwner {
         let known = whole.map(|(_, held)| held.known).max().unwrap_or(0);
         let last = best.map_or(0, |(_, held)| held.last.seq).max(base.log.last().seq);
         if last < known {
-            // No member has all committed records: serving nothing is better than serving a part.
+            // No member has all committed records. Stay unavailable rather than serve partial data.
             return;
         }
         match best {
@@ -134,7 +135,7 @@ impl ReplicaOwner {
         base.send(from, term, round, ReplicaMessageKind::Fetch(held), Bytes::new());
     }
 
-    /// Asks for the tail again, or starts again if it does not come.
+    /// Repeats an unanswered fetch, or restarts the survey after a timeout.
     pub fn adopt_again(&mut self, base: &mut SnapshotBase, now: Instant) {
         let OwnerStage::Adopting(adopting) = &self.stage else { return };
         let is_member = Self::others(base).contains(&adopting.from);
@@ -146,7 +147,7 @@ impl ReplicaOwner {
         }
     }
 
-    /// A piece of the tail came.
+    /// Merges a batch of records from the adopted log.
     pub fn tail(
         &mut self,
         base: &mut SnapshotBase,
@@ -161,8 +162,8 @@ impl ReplicaOwner {
         let until = adopting.until;
         let records = records(prev, heads, body)?;
         if records.last().is_some_and(|last| last.term > self.term) {
-            let why = "it is of a later term than its owner".to_owned();
-            return Err(MalformedMessage { what: "tail of a shard", why });
+            let why = "a record's epoch is newer than the primary's".to_owned();
+            return Err(MalformedMessage { what: "shard log tail", why });
         }
         let grew = !records.is_empty();
         match base.merge(prev, records) {
@@ -180,8 +181,8 @@ impl ReplicaOwner {
         Ok(())
     }
 
-    /// The log of the member does not reach back far enough to send its tail: it should own the
-    /// shard itself.
+    /// The member has compacted records that this replica lacks, so it should become the primary
+    /// instead.
     pub fn tail_gone(&mut self, base: &mut SnapshotBase, now: Instant, from: NodeId) {
         if matches!(&self.stage, OwnerStage::Adopting(adopting) if adopting.from == from) {
             self.give_to(base, now, from);
@@ -191,7 +192,7 @@ impl ReplicaOwner {
     fn settle(&mut self, base: &mut SnapshotBase, now: Instant) {
         let first = base.log.last().seq + 1;
         self.stage = OwnerStage::Settling { first };
-        // Connected before the record is appended, so that it is sent to them at once.
+        // Track the followers first, so that the record is sent to them immediately.
         self.connect_all(base, now);
         self.append(base, None, Bytes::new());
     }

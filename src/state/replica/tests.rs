@@ -1,4 +1,4 @@
-//! Decisions of a copy, asserted effect by effect; and what hostile peers may say.
+//! Tests of a replica's exact effects, and of its robustness against invalid messages.
 
 use std::time::{Duration, Instant};
 
@@ -64,7 +64,7 @@ fn record(epoch: u64, seq: u64, body: &'static [u8]) -> ReplicaRecord {
     ReplicaRecord { term: term(epoch), seq, body: Bytes::from_static(body) }
 }
 
-/// Tells all and gives the effects.
+/// Delivers the events and returns the effects.
 fn after(
     copy: &mut ShardReplica,
     now: Instant,
@@ -118,7 +118,7 @@ fn an_idle_owner_frees_its_committed_records_and_keeps_the_others() {
     idle_after(Vec::new());
     assert!(!body.is_unique(), "the record is not committed");
     idle_after(vec![ReplicaEvent::Synced { op: 2 }]);
-    assert!(body.is_unique(), "the owner still holds the record");
+    assert!(body.is_unique(), "the primary still holds the record");
 }
 
 #[test]
@@ -186,12 +186,16 @@ fn a_follower_acknowledges_what_is_synced_and_removes_what_differs() {
     ];
     assert_eq!(effects, expected);
     let late = append(point(1, 2), &[(1, 1)], 2);
-    assert_eq!(after(&mut copy, now, [told(1, 1, 9, late, b"x")]), [], "of an older term");
+    assert_eq!(
+        after(&mut copy, now, [told(1, 1, 9, late, b"x")]),
+        [],
+        "the message is from an older epoch"
+    );
     let effects = after(&mut copy, now, [ReplicaEvent::Synced { op: 3 }]);
     assert_eq!(effects, [send(3, 2, 1, ReplicaMessageKind::Ack { through: 2 })]);
 }
 
-/// The other member of the least set is gone for good, and the third copy has yet to be admitted.
+/// The only other member is permanently down, and the third replica has not been admitted yet.
 #[test]
 fn a_new_owner_that_is_sure_to_have_all_goes_on_without_a_dead_member() {
     let begins_after = |news: Vec<ReplicaEvent>| {
@@ -225,7 +229,7 @@ fn a_complete_owner_does_not_wait_for_a_member_that_is_being_replaced() {
     };
     assert!(begins_at_once(1, &[2, 4, 5]));
     assert!(!begins_at_once(1, &[2, 3, 4]), "node 3 is still a target");
-    assert!(!begins_at_once(0, &[2, 4, 5]), "the owner may lack committed records");
+    assert!(!begins_at_once(0, &[2, 4, 5]), "the primary may lack committed records");
 }
 
 #[test]
@@ -238,8 +242,7 @@ fn a_copy_that_failed_acknowledges_nothing_and_says_why() {
     assert_eq!(effects, [send(1, 1, 1, ReplicaMessageKind::Failed { why: "no space".into() })]);
 }
 
-/// The others may hold more of its own term than it does itself, until it starts again under
-/// another.
+/// Followers can be ahead of the primary within its epoch, until it restarts in a new one.
 #[test]
 fn an_owner_whose_disk_lost_what_it_sent_believes_nobody_who_has_it() {
     let (mut copy, now) = (copy(1), Instant::now());
@@ -260,7 +263,8 @@ fn an_owner_whose_disk_lost_what_it_sent_believes_nobody_who_has_it() {
     assert_eq!(after(&mut copy, now, [ack(2), told(2, 1, 2, behind, b"")]), []);
 }
 
-/// The node has not started again, so its term would be the same, and what it proposed goes on.
+/// The node has not restarted, so the incarnation is the same and the old proposal may still take
+/// effect.
 #[test]
 fn an_owner_made_anew_has_another_term_and_stands_by_what_was_proposed() {
     let begin = |change: Option<ShardChange>| {
@@ -279,11 +283,11 @@ fn an_owner_made_anew_has_another_term_and_stands_by_what_was_proposed() {
     assert!(begin(None).0);
     let admit = change(3, ShardStep::Admit { node: NodeId(2) });
     let (serves, effects) = begin(Some(admit.clone()));
-    assert!(!serves, "it may be a member by now, and has nothing");
+    assert!(!serves, "node 2 may already be a member, and has no records");
     assert!(proposes(&effects, &admit), "{effects:?}");
     let promote = change(3, ShardStep::Promote { owner: NodeId(2) });
     let (serves, effects) = begin(Some(promote.clone()));
-    assert!(!serves, "another may own it by now");
+    assert!(!serves, "node 2 may already be the primary");
     assert!(proposes(&effects, &promote), "{effects:?}");
     let (serves, effects) = begin(Some(change(2, ShardStep::Promote { owner: NodeId(2) })));
     assert!(serves && !effects.iter().any(|one| matches!(one, ReplicaEffect::Propose(_))));
@@ -297,7 +301,7 @@ fn copies_that_all_failed_do_not_pass_a_shard_around_without_pause() {
     let mut revision = 1;
     for tick in 0..60_000 / TICK.as_millis() as u32 {
         let now = start + TICK * tick;
-        // The other one returns it at once.
+        // The other replica promotes this one again immediately.
         let back = table(revision, revision, 1, &[1, 2], &[1, 2]);
         let effects = after(&mut copy, now, [back, ReplicaEvent::Tick]);
         let promotes = |effect: &ReplicaEffect| match effect {

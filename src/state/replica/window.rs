@@ -1,5 +1,5 @@
-//! The newest records of an owner, in memory: those that are not committed, and some more for
-//! copies that have nearly caught up.
+//! The primary's in-memory cache of recent records: all uncommitted ones, and some committed ones
+//! for followers that lag slightly.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -9,41 +9,40 @@ use bytes::{Bytes, BytesMut};
 use super::event::ReplicaRecord;
 use crate::wire::replicas::{MAX_BODY, MAX_RECORDS, RecordHead};
 
-/// Bytes of committed records that are kept.
+/// Committed records are evicted above this size.
 const KEPT: usize = 1 << 20;
-/// Committed records that are kept.
+/// Committed records are evicted above this count.
 const KEPT_RECORDS: usize = 1 << 12;
-/// How long committed records are kept after the last write. Otherwise each of a node's shards would
-/// hold megabytes for ever. A replica that needs them later is sent them from the log.
+/// How long the cache is kept after the last write. Without this, every idle shard would hold
+/// megabytes indefinitely. A follower that needs the records later is served from the log.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
-/// The newest records, without gaps, the newest last.
+/// Consecutive records, oldest first.
 #[derive(Default)]
 pub struct RecordWindow {
     records: VecDeque<ReplicaRecord>,
     bytes: usize,
-    /// The last packed message: its first record, the one after its last, and the bytes. Followers
-    /// at the same record share it.
+    /// The last packed message: its first record, the record after its last, and its body.
+    /// Followers at the same position share it.
     packed: Option<(u64, u64, Bytes)>,
     /// The first tick after the last write.
     idle_since: Option<Instant>,
 }
 
-/// Records that fit a message.
+/// The records of one message.
 pub struct PackedRecords {
     pub heads: Vec<RecordHead>,
     pub body: Bytes,
 }
 
 impl RecordWindow {
-    /// Adds the newest.
     pub fn push(&mut self, record: ReplicaRecord) {
         self.bytes += record.body.len();
         self.records.push_back(record);
         self.idle_since = None;
     }
 
-    /// Frees all memory if every record is committed and none was added for [`KEPT_FOR`].
+    /// Frees all memory if every record is committed and none was added for [`IDLE_TIMEOUT`].
     pub fn tick(&mut self, commit: u64, now: Instant) {
         let is_idle = now >= *self.idle_since.get_or_insert(now) + KEPT_FOR;
         if is_idle && self.records.back().is_some_and(|last| last.seq <= commit) {
@@ -55,13 +54,12 @@ impl RecordWindow {
         self.records.front().map(|record| record.seq)
     }
 
-    /// Whether it has a record.
     pub fn has(&self, seq: u64) -> bool {
         self.first().is_some_and(|first| seq >= first)
             && self.records.back().is_some_and(|last| seq <= last.seq)
     }
 
-    /// Forgets the oldest of what is committed.
+    /// Evicts the oldest committed records until the cache is within its limits.
     pub fn trim(&mut self, commit: u64) {
         while self.bytes > KEPT || self.records.len() > KEPT_RECORDS {
             match self.records.front() {
@@ -72,7 +70,7 @@ impl RecordWindow {
         }
     }
 
-    /// Records from `from` on, as many as fit a message.
+    /// Packs as many records as fit in one message, starting at `from`.
     pub fn pack(&mut self, from: u64) -> Option<PackedRecords> {
         let skip = from.checked_sub(self.first()?)? as usize;
         let records = || self.records.iter().skip(skip);
@@ -88,7 +86,7 @@ impl RecordWindow {
     }
 }
 
-/// How many of these fit a message.
+/// Counts the leading records that fit in one message.
 pub fn fitting<'a>(records: impl Iterator<Item = &'a ReplicaRecord>) -> usize {
     let mut bytes = 0;
     let fits = |record: &&ReplicaRecord| {
@@ -98,12 +96,11 @@ pub fn fitting<'a>(records: impl Iterator<Item = &'a ReplicaRecord>) -> usize {
     records.take(MAX_RECORDS).take_while(fits).count()
 }
 
-/// A record without its bytes.
 pub fn head(record: &ReplicaRecord) -> RecordHead {
     RecordHead { term: record.term, len: record.body.len() as u32 }
 }
 
-/// The bytes of records, one after the other; those of a single one are not copied.
+/// Concatenates the bodies. A single non-empty body is not copied.
 pub fn join<'a>(records: impl Iterator<Item = &'a ReplicaRecord> + Clone) -> Bytes {
     let mut full = records.clone().filter(|record| !record.body.is_empty());
     match (full.next(), full.next()) {

@@ -1,4 +1,4 @@
-//! What goes wrong, and how all is healed.
+//! Fault injection and healing.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,10 @@ use crate::state::replica::ReplicaEvent;
 use crate::wire::shards::ShardId;
 
 const SECOND: u64 = 1_000_000;
-/// Steps of chaos.
+/// The number of faults injected in a run.
 const STEPS: usize = 40;
 
-/// Breaks things for a while, under load.
+/// Injects random faults while the clients run.
 pub fn rage(world: &mut StateSimWorld) -> Result<(), String> {
     world.pass(world.now + SECOND)?;
     for _ in 0..STEPS {
@@ -83,7 +83,8 @@ fn harm(world: &mut StateSimWorld) {
     }
 }
 
-/// A node's disk loses all or the ends of its logs, unless another member of a set is damaged still.
+/// Wipes a node's disk or truncates its logs, unless that would leave a shard without an intact
+/// member.
 fn damage(world: &mut StateSimWorld, node: NodeId) {
     world.checks.forgive(&world.nodes, &world.table);
     for (shard, table) in &world.table.shards {
@@ -107,7 +108,7 @@ fn damage(world: &mut StateSimWorld, node: NodeId) {
     }
 }
 
-/// A node's disk takes nothing more for a while; what was not synced is lost.
+/// Makes a node's disk reject writes for a while, and lose unsynced ones.
 fn fail(world: &mut StateSimWorld, node: NodeId) {
     let Some(life) = world.process(node).map(|process| process.life) else { return };
     for shard in world.shards_of(node) {
@@ -142,7 +143,7 @@ pub fn lose_two_of_five(world: &mut StateSimWorld) -> Result<(), String> {
         stalled.retain(|shard| {
             let owner = world.table.shards[shard].owner;
             let replica = world.process(owner).and_then(|process| process.replicas.get(shard));
-            // The record that was next when the owner was first seen serving must be committed.
+            // The record that was next when the primary was first seen serving must be committed.
             replica.filter(|replica| replica.serving().is_some()).is_none_or(|replica| {
                 replica.committed() < *writes.entry(*shard).or_insert(replica.next_seq())
             })
@@ -151,7 +152,7 @@ pub fn lose_two_of_five(world: &mut StateSimWorld) -> Result<(), String> {
     Ok(())
 }
 
-/// Ends all faults: then everything must serve soon, and be whole.
+/// Removes all faults, and checks that every shard serves and converges in time.
 pub fn heal(world: &mut StateSimWorld) -> Result<(), String> {
     world.network.cut.clear();
     (world.network.loss, world.network.doubled, world.network.late) = (0, 0, 0);

@@ -1,5 +1,5 @@
-//! Clients: each does one thing after the other, and repeats it at whoever may own the shard until
-//! it is answered or too old.
+//! Simulated clients. Each issues one request at a time, and retries it at any node that may be the
+//! primary until it succeeds or times out.
 
 use rand::Rng;
 
@@ -8,12 +8,11 @@ use super::world::{StateSimEvent, StateSimWorld};
 use crate::id::NodeId;
 use crate::wire::shards::ShardId;
 
-/// Pause between attempts, in microseconds.
+/// In microseconds.
 const AGAIN: u64 = 300_000;
-/// How long it tries.
 const PATIENCE: u64 = 15_000_000;
 
-/// What is asked. The same of all attempts but for `attempt`.
+/// A request, which is identical in all its attempts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct SimRequest {
     pub client: usize,
@@ -24,24 +23,23 @@ pub struct SimRequest {
 }
 
 impl SimRequest {
-    /// What it appends.
     pub fn op(&self) -> SimAppend {
         (self.client as u32, self.number)
     }
 }
 
-/// The answer: what the shard holds, up to the element that was appended; `None`: ask elsewhere.
+/// A response: the shard's elements, up to the appended one for a write. `None` tells the client to
+/// retry elsewhere.
 #[derive(Debug, Clone)]
 pub struct SimReply {
     pub request: SimRequest,
     pub answer: Option<Vec<SimAppend>>,
 }
 
-/// The simulated clients.
 #[derive(Debug)]
 pub struct SimClient {
     pub home: NodeId,
-    /// Does nothing new.
+    /// Whether the client has stopped issuing new requests.
     pub rests: bool,
     number: u32,
     open: Option<SimRequest>,
@@ -52,20 +50,18 @@ impl SimClient {
         Self { home, rests: false, number: 0, open: None }
     }
 
-    /// What it waits for.
     pub fn open(&self) -> Option<&SimRequest> {
         self.open.as_ref()
     }
 }
 
 impl StateSimWorld {
-    /// A client's timer.
     pub fn client(&mut self, at: usize) {
         self.plan(self.now + AGAIN, StateSimEvent::Client(at));
         self.act(at);
     }
 
-    /// A client begins something, or asks again.
+    /// Starts a new request, or retries the pending one.
     fn act(&mut self, at: usize) {
         let now = self.now;
         let shard = self.rng.random_range(0..self.table.shards.len());
@@ -84,7 +80,7 @@ impl StateSimWorld {
             self.checks.begins(request);
         }
         let (Some(request), home) = (client.open, client.home) else { return };
-        // Its node may know better or worse than Raft who owns the shard.
+        // The client's node may have a stale view of the primary.
         let process = self.nodes.get(&home).and_then(|node| node.process.as_ref());
         let known = process.and_then(|process| process.replicas.get(&request.shard)?.table());
         let known = known.or(self.table.shards.get(&request.shard)).map(|table| table.owner);
@@ -96,7 +92,6 @@ impl StateSimWorld {
         }
     }
 
-    /// A request arrives.
     pub fn request(&mut self, id: NodeId, request: SimRequest) -> Result<(), String> {
         let shard = request.shard;
         let serving = self.process(id).and_then(|p| p.replicas.get(&shard)?.serving());
@@ -117,7 +112,7 @@ impl StateSimWorld {
         Ok(())
     }
 
-    /// The values are read; the owner looks again before it answers.
+    /// Completes a read. The primary checks its epoch and session again before it responds.
     pub fn read(
         &mut self,
         id: NodeId,
@@ -137,7 +132,6 @@ impl StateSimWorld {
         Ok(())
     }
 
-    /// An answer arrives.
     pub fn reply(&mut self, at: usize, reply: SimReply) -> Result<(), String> {
         let client = &mut self.clients[at];
         if client.open != Some(reply.request) {

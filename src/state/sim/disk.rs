@@ -1,5 +1,5 @@
-//! A node's made-up store of one shard: a log, and values that are a list of what was appended.
-//! What was not synced may be lost in a crash; values are kept by checkpoints.
+//! The simulated store of one replica: a log, and a list of appended elements as its values. A
+//! crash may lose unsynced writes, and rolls the values back to their checkpoint.
 
 use std::collections::BTreeMap;
 
@@ -10,20 +10,20 @@ use rand::rngs::StdRng;
 use crate::state::replica::{OpenedLog, ReplicaRecord};
 use crate::wire::replicas::{LogPoint, ReplicaTerm};
 
-/// An append: the client, and its number.
+/// An append, identified by its client and request number.
 pub type SimAppend = (u32, u32);
 
-/// Elements of a part of a difference.
+/// The number of elements in one part of a diff.
 const PART: usize = 7;
 
-/// Values: what was appended, by the record that did it.
+/// The appended elements, by the record that appended them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SimValues {
     pub appended: BTreeMap<u64, SimAppend>,
 }
 
 impl SimValues {
-    /// Redoes a record. A repeat of an append does nothing.
+    /// Applies a record. With `dedup`, a retried append has no effect.
     pub fn apply(&mut self, seq: u64, body: &[u8], dedup: bool) {
         let Some(op) = op(body) else { return };
         if !dedup || !self.appended.values().any(|known| *known == op) {
@@ -31,20 +31,19 @@ impl SimValues {
         }
     }
 
-    /// In order.
     pub fn list(&self) -> Vec<SimAppend> {
         self.appended.values().copied().collect()
     }
 }
 
-/// The append in a record.
+/// Decodes the append in a record.
 pub fn op(body: &[u8]) -> Option<SimAppend> {
     let (client, rest) = body.split_first_chunk()?;
     let (number, _) = rest.split_first_chunk()?;
     Some((u32::from_le_bytes(*client), u32::from_le_bytes(*number)))
 }
 
-/// A record's bytes.
+/// Encodes an append, with `filler` bytes of padding.
 pub fn body((client, number): SimAppend, filler: usize) -> Bytes {
     [&client.to_le_bytes()[..], &number.to_le_bytes()[..], &vec![7; filler][..]].concat().into()
 }
@@ -55,7 +54,6 @@ enum SimWrite {
     Truncate(u64),
 }
 
-/// What a disk holds.
 #[derive(Debug, Clone, Default)]
 pub struct SimStoreImage {
     pub before: LogPoint,
@@ -73,12 +71,10 @@ impl SimStoreImage {
         }
     }
 
-    /// The number of the last record.
     pub fn last(&self) -> u64 {
         self.records.last().map_or(self.before.seq, |record| record.seq)
     }
 
-    /// A record, if it is in the log.
     pub fn record(&self, seq: u64) -> Option<&ReplicaRecord> {
         let at = seq.checked_sub(self.before.seq + 1)?;
         self.records.get(at as usize).filter(|record| record.seq == seq)
@@ -101,12 +97,11 @@ impl SimStoreImage {
     }
 }
 
-/// A simulated disk with the values of one shard.
 #[derive(Debug, Clone, Default)]
 pub struct SimStore {
-    /// As the process sees it.
+    /// The state that the process sees.
     pub live: SimStoreImage,
-    /// As it is after a crash.
+    /// The state that survives a crash.
     pub durable: SimStoreImage,
     writes: Vec<(u64, SimWrite)>,
     import: Option<(u64, LogPoint)>,
@@ -126,7 +121,7 @@ impl SimStore {
         let last = self.live.last();
         for (at, record) in records.iter().enumerate() {
             if record.seq != last + 1 + at as u64 {
-                return Err(format!("record {} is appended behind {last}", record.seq));
+                return Err(format!("record {} was appended after record {last}", record.seq));
             }
         }
         self.write(op, SimWrite::Append(records));
@@ -137,7 +132,7 @@ impl SimStore {
         self.write(op, SimWrite::Truncate(after));
     }
 
-    /// Everything up to this write is durable.
+    /// Makes all writes up to operation `op` durable.
     pub fn sync(&mut self, op: u64) {
         let done = self.writes.iter().take_while(|(number, _)| *number <= op).count();
         for (_, write) in self.writes.drain(..done) {
@@ -145,12 +140,12 @@ impl SimStore {
         }
     }
 
-    /// Puts records into the values; returns them.
+    /// Applies records to the values, and returns them.
     pub fn apply(&mut self, through: u64, dedup: bool) -> Result<Vec<ReplicaRecord>, String> {
         let mut records = Vec::new();
         for seq in self.live.applied.seq + 1..=through {
             let record = self.live.record(seq).cloned();
-            let record = record.ok_or_else(|| format!("record {seq} to apply is not there"))?;
+            let record = record.ok_or_else(|| format!("cannot apply missing record {seq}"))?;
             self.live.values.apply(seq, &record.body, dedup);
             self.live.applied = LogPoint { term: record.term, seq };
             records.push(record);
@@ -158,7 +153,7 @@ impl SimStore {
         Ok(records)
     }
 
-    /// The values as they are outlast a crash.
+    /// Makes the current values durable.
     pub fn checkpoint(&mut self) {
         if !self.live.blank {
             self.durable.values = self.live.values.clone();
@@ -166,7 +161,7 @@ impl SimStore {
         }
     }
 
-    /// Removes the log up to here, as far as the checkpoint allows; returns how far.
+    /// Removes the log up to `through`, as far as the checkpoint allows. Returns the new base.
     pub fn compact(&mut self, through: u64) -> u64 {
         let through = through.min(self.durable.applied.seq);
         for image in [&mut self.live, &mut self.durable] {
@@ -191,7 +186,7 @@ impl SimStore {
         records
     }
 
-    /// A part of a difference: elements behind the one that was asked for.
+    /// Builds one part of a diff: the elements after the requested one.
     pub fn export(&self, request: &[u8]) -> Bytes {
         let after = request.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
         let mut part = Vec::new();
@@ -210,7 +205,7 @@ impl SimStore {
         Bytes::copy_from_slice(&0u64.to_le_bytes())
     }
 
-    /// Eats a part; the next question, or `None` when all is there.
+    /// Imports a part. Returns the next request, or `None` when the import is complete.
     pub fn import(&mut self, id: u64, part: &[u8]) -> Option<Bytes> {
         let (_, base) = self.import.filter(|(of, _)| *of == id)?;
         let mut last = 0;
@@ -236,12 +231,11 @@ impl SimStore {
         None
     }
 
-    /// Whether this import is under way.
     pub fn imports(&self, id: u64) -> bool {
         self.import.is_some_and(|(of, _)| of == id)
     }
 
-    /// The process dies: of what was not synced, some is there, in order.
+    /// Simulates a crash, which keeps a random prefix of the unsynced writes.
     pub fn crash(&mut self, rng: &mut StdRng) {
         let kept = rng.random_range(0..=self.writes.len());
         let lost = self.writes.split_off(kept);
@@ -257,7 +251,7 @@ impl SimStore {
         self.live = self.durable.clone();
     }
 
-    /// The log may have become shorter than the checkpoint: then it goes on behind that.
+    /// Restarts the log after the checkpoint if it now ends before it.
     fn repair(&mut self) {
         let image = &mut self.durable;
         if image.last() < image.applied.seq {
@@ -266,7 +260,7 @@ impl SimStore {
         }
     }
 
-    /// The end of the log is gone.
+    /// Drops records from the end of the log.
     pub fn cut(&mut self, records: usize) {
         let left = self.durable.records.len().saturating_sub(records);
         self.durable.records.truncate(left);

@@ -1,4 +1,4 @@
-//! What a node does around its copies: it tells them what happens and does what they want.
+//! The simulated driver, which delivers events to a node's replicas and performs their effects.
 
 use bytes::Bytes;
 use rand::Rng;
@@ -27,7 +27,7 @@ impl StateSimWorld {
         process.map_or_else(Vec::new, |process| process.replicas.keys().copied().collect())
     }
 
-    /// Whether a node believes that its session lives.
+    /// Whether a node believes that its session is live.
     pub fn session_is_live(&self, id: NodeId) -> bool {
         let process = self.nodes.get(&id).and_then(|node| node.process.as_ref());
         let Some(process) = process else { return false };
@@ -37,7 +37,8 @@ impl StateSimWorld {
         is_leased || self.plant == Some(StateFault::NoLease)
     }
 
-    /// A node applies Raft's log up to here. Of what it applies at first, only the newest counts.
+    /// Applies Raft's log on a node up to entry `to`. A new process starts from the latest state
+    /// instead.
     pub fn learn(&mut self, id: NodeId, to: usize) {
         let session = self.table.sessions.get(&id).copied();
         if let Some(process) = self.process(id).filter(|process| process.learned == 0) {
@@ -71,12 +72,12 @@ impl StateSimWorld {
         }
     }
 
-    /// A node hears of a shard's table.
+    /// Delivers a shard's table entry to a node.
     fn hear(&mut self, id: NodeId, shard: ShardId, table: ShardEntry) {
         let named = table.in_sync.contains(&id) || table.targets.contains(&id);
         let Some(node) = self.nodes.get_mut(&id) else { return };
         let Some(process) = &mut node.process else { return };
-        // What a process before it should have removed has a copy as well.
+        // A store left by an earlier process also needs a replica, which discards it.
         if named || node.stores.contains_key(&shard) {
             let store = node.stores.entry(shard).or_default();
             let start = Incarnation(process.life);
@@ -87,17 +88,17 @@ impl StateSimWorld {
         self.checks.note(told);
     }
 
-    /// Tells a copy something and does what it wants.
+    /// Delivers an event to a replica, and performs its effects.
     pub fn tell(&mut self, id: NodeId, shard: ShardId, event: ReplicaEvent) -> Result<(), String> {
         let now = self.clock(id);
         let Some(replica) = self.process(id).and_then(|p| p.replicas.get_mut(&shard)) else {
             return Ok(());
         };
-        replica.handle(now, event).map_err(|error| format!("{id} was told: {error}"))?;
+        replica.handle(now, event).map_err(|error| format!("{id} rejected an event: {error}"))?;
         self.flush(id, shard)
     }
 
-    /// A disk that failed works again, with what it had synced.
+    /// Recovers a failed disk, with the data that it had synced.
     pub fn reopen(&mut self, id: NodeId, shard: ShardId) -> Result<(), String> {
         let replica = self.process(id).and_then(|process| process.replicas.get(&shard));
         if replica.is_none_or(|replica| replica.failure().is_none()) {
@@ -107,7 +108,7 @@ impl StateSimWorld {
         self.tell(id, shard, ReplicaEvent::Reopened(opened))
     }
 
-    /// Does what a copy wants.
+    /// Performs a replica's pending effects.
     pub fn flush(&mut self, id: NodeId, shard: ShardId) -> Result<(), String> {
         let now = self.clock(id);
         let Some(process) = self.process(id) else { return Ok(()) };
@@ -191,7 +192,7 @@ impl StateSimWorld {
         Ok(())
     }
 
-    /// What has to do with differences, and with what a copy needs no more.
+    /// Performs the effects for diffs, compaction and discarding.
     fn difference(&mut self, id: NodeId, life: u64, shard: ShardId, effect: ReplicaEffect) {
         let longest = self.nodes[&id].disk;
         let told = |event| StateSimEvent::Told(id, life, shard, event);
@@ -230,7 +231,7 @@ impl StateSimWorld {
         }
     }
 
-    /// A proposal is with Raft.
+    /// Handles a proposal that has reached Raft.
     pub fn propose(&mut self, id: NodeId, life: u64, change: ShardChange, lost: bool) {
         let done = self.table.change(&change, Some(id));
         self.note((id.0, format!("{change:?}"), done));
@@ -239,7 +240,7 @@ impl StateSimWorld {
             return;
         }
         if self.reaches_raft(id) {
-            // It is applied where it was proposed, before that hears of it.
+            // The proposer applies the change before it learns the outcome.
             let newest = self.table.log.len();
             self.learn(id, newest);
             let outcome = if done { ProposalOutcome::Done } else { ProposalOutcome::Refused };
@@ -255,7 +256,7 @@ impl StateSimWorld {
         }
     }
 
-    /// A write has come to an end at its owner.
+    /// Responds to a write that has completed on the primary.
     fn settled(
         &mut self,
         id: NodeId,
@@ -272,7 +273,7 @@ impl StateSimWorld {
         };
         self.checks.committed(&self.nodes, &self.table, id, shard, seq)?;
         let serving = self.process(id).and_then(|p| p.replicas.get(&shard)?.serving());
-        // A shard that is handed over answers its last writes.
+        // A primary that is handing over still responds to its last writes.
         let epoch = self.process(id).and_then(|p| Some(p.replicas.get(&shard)?.table()?.epoch));
         let Some(epoch) = serving.or(epoch).filter(|_| self.session_is_live(id)) else {
             self.answer(id, request.client, SimReply { request, answer: None });
@@ -291,7 +292,6 @@ impl StateSimWorld {
         Ok(())
     }
 
-    /// Sends an answer.
     pub fn answer(&mut self, id: NodeId, client: usize, reply: SimReply) {
         let home = self.clients[client].home;
         for at in self.network.arrivals(id, home, self.now, &mut self.rng) {
@@ -299,7 +299,7 @@ impl StateSimWorld {
         }
     }
 
-    /// A question to a copy from outside.
+    /// Submits a client's write to a replica. Returns whether it was accepted.
     pub fn write(
         &mut self,
         id: NodeId,

@@ -1,13 +1,17 @@
-//! Whole clusters of copies ([`Replica`](super::replica::ShardReplica)) in virtual time, from a
-//! seed. The code that decides is that of a node; the network, the disks, the table and the values
-//! are made up. Messages are lost, doubled and late; links are cut, one way or both; nodes stand
-//! still and are killed with the loss of what they had not synced; logs are cut short and disks
-//! wiped, one copy of a shard at a time; nodes come and go. The properties in [`invariants`] are
-//! checked all the while; at the end all is healed, and every shard must serve and be whole in
-//! time.
+//! Deterministic simulation of shard replication, in virtual time and from a seed.
 //!
-//! `FAASM_SEED=7 cargo test --lib state::sim` replays one seed, `FAASM_SIM_SEEDS=5000` tries that
-//! many.
+//! The [replicas](super::replica::ShardReplica) are the real state machines. The network, the
+//! disks, Raft's shard table and the values are simulated. The injected faults are:
+//! - lost, duplicated and delayed messages, and one-way or two-way partitions;
+//! - paused nodes, and crashes that lose unsynced writes;
+//! - full disks, and truncated logs or wiped disks on one replica of a shard at a time;
+//! - nodes that join and leave.
+//!
+//! The [`invariants`] are checked throughout. At the end all faults are healed, and every shard
+//! must serve and converge within a time limit.
+//!
+//! `FAASM_SEED=7 cargo test --lib state::sim` replays one seed, and `FAASM_SIM_SEEDS=5000` sets the
+//! number of seeds.
 
 mod chaos;
 mod clients;
@@ -22,16 +26,16 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use world::{StateFault, StateSimWorld};
 
-/// Seeds tried by default.
+/// The default number of seeds.
 const SEEDS: u64 = 200;
-/// Seeds in which a planted bug must be found.
+/// An injected bug must be detected within this many seeds.
 const PLANTED: u64 = 200;
 
 fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
-/// Runs one seed to the end: chaos, then healing. Returns a digest of all that happened.
+/// Runs one seed: faults, and then healing. Returns a digest of all events.
 fn run(seed: u64, plant: Option<StateFault>) -> Result<u64, String> {
     let run = || {
         let mut world = StateSimWorld::new(seed, plant);
@@ -45,7 +49,7 @@ fn run(seed: u64, plant: Option<StateFault>) -> Result<u64, String> {
     })
 }
 
-/// Runs seeds on all cores; returns the first that failed.
+/// Runs the seeds on all cores, and returns the lowest that fails.
 fn first_failure(seeds: std::ops::Range<u64>, plant: Option<StateFault>) -> Option<(u64, String)> {
     let threads = std::thread::available_parallelism().map_or(1, usize::from) as u64;
     std::thread::scope(|scope| {
@@ -71,30 +75,29 @@ fn no_schedule_of_failures_breaks_a_promise() {
     }
 }
 
-/// An owner's disk failed and lost a record that it had sent; a copy acknowledged it when the disk
-/// worked again, before the owner had started again.
+/// The primary's disk failed and lost a record that it had sent. A follower acknowledged the record
+/// after the disk recovered, but before the primary restarted.
 #[test]
 fn an_owner_that_lost_what_a_copy_has_goes_on() {
     assert_eq!(run(70_023, None).err(), None);
 }
 
-/// An owner whose disk had failed was refused as often as it gave the shard away, since the other
-/// member was gone; when its disk worked again, it still kept the long pause of those that do so in
-/// vain.
+/// A failed primary's promotions were all rejected, because the other member was down. When its
+/// disk recovered, it still waited for the long backoff.
 #[test]
 fn an_owner_that_gave_its_shard_away_in_vain_goes_on_when_its_disk_works() {
     assert_eq!(run(4_390, None).err(), None);
 }
 
-/// A node's session ended, another node was promoted, and the first had a session again before it
-/// had applied either.
+/// A node's session ended, another node was promoted, and the first node got a new session before
+/// it had applied either change.
 #[test]
 fn a_session_counts_only_for_who_has_applied_what_was_before_it() {
     assert_eq!(run(6_593, None).err(), None);
 }
 
-/// A copy had an old tail that reached beyond the begin of its owner's log, and was asked without
-/// end whether it has what comes before that.
+/// A follower had a stale tail that extended past the start of the primary's log, and was probed
+/// forever.
 #[test]
 fn a_copy_whose_tail_fits_nowhere_is_made_anew() {
     assert_eq!(run(69_738, None).err(), None);
@@ -113,19 +116,20 @@ fn five_nodes_that_lose_two_commit_again_within_ten_seconds() {
 fn a_seed_replays_the_same_run() {
     let digest = |seed| run(seed, None).unwrap();
     assert_eq!(digest(3), digest(3));
-    assert_ne!(digest(3), digest(4), "the digest tells runs apart");
+    assert_ne!(digest(3), digest(4), "different runs should have different digests");
 }
 
-/// Proof that the simulation finds what it is for.
+/// Checks that the simulation detects an injected bug, with one of the expected messages.
 fn is_found(plant: StateFault, as_what: &[&str]) {
-    let (seed, why) = first_failure(0..PLANTED, Some(plant)).expect("no seed noticed it");
+    let (seed, why) =
+        first_failure(0..PLANTED, Some(plant)).expect("some seed should detect the injected bug");
     let fits = as_what.iter().any(|what| why.contains(what));
     assert!(fits, "seed {seed} found something else: {why}");
 }
 
 #[test]
 fn an_owner_that_serves_without_a_lease_is_found() {
-    is_found(StateFault::NoLease, &["two owners", "stale read"]);
+    is_found(StateFault::NoLease, &["two primaries", "stale read"]);
 }
 
 #[test]

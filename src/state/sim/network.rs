@@ -1,5 +1,5 @@
-//! The network between simulated nodes. Messages of a connection come in order; now and then one
-//! comes by an older connection, late.
+//! The simulated network. Messages arrive in order, except that some are delayed as if an older
+//! connection delivered them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,22 +8,21 @@ use rand::rngs::StdRng;
 
 use crate::id::NodeId;
 
-/// How bad it is.
 #[derive(Debug, Clone, Default)]
 pub struct StateNetwork {
-    /// Lost, per thousand.
+    /// Messages lost, per thousand.
     pub loss: u32,
-    /// Doubled, per thousand.
+    /// Messages duplicated, per thousand.
     pub doubled: u32,
-    /// Delayed long, and so reordered, per thousand.
+    /// Messages delayed and thus reordered, per thousand.
     pub late: u32,
-    /// Directed links that carry nothing.
+    /// Directed links that drop all messages.
     pub cut: BTreeSet<(NodeId, NodeId)>,
     last: BTreeMap<(NodeId, NodeId), u64>,
 }
 
 impl StateNetwork {
-    /// When a message sent now arrives, in microseconds: never when it is lost.
+    /// The arrival times of a message sent now, in microseconds. Empty if it is lost.
     pub fn arrivals(&mut self, from: NodeId, to: NodeId, now: u64, rng: &mut StdRng) -> Vec<u64> {
         if from == to {
             return vec![now + 10];
@@ -47,7 +46,7 @@ impl StateNetwork {
         arrivals
     }
 
-    /// Cuts all links between one side and the others.
+    /// Partitions `side` from the other nodes.
     pub fn split(&mut self, side: &[NodeId], all: &[NodeId]) {
         for (a, b) in side.iter().flat_map(|a| all.iter().map(move |b| (*a, *b))) {
             if !side.contains(&b) {
@@ -57,7 +56,7 @@ impl StateNetwork {
         }
     }
 
-    /// Whether a node reaches a majority, and is reached: then it reaches Raft.
+    /// Whether a node has two-way links with a majority, and so can reach Raft.
     pub fn in_majority(&self, node: NodeId, running: &[NodeId], all: usize) -> bool {
         let open = |other: &&NodeId| {
             !self.cut.contains(&(node, **other)) && !self.cut.contains(&(**other, node))

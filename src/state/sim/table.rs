@@ -1,6 +1,6 @@
-//! The made-up Raft: one log of tables and sessions, that nodes learn of when they reach it.
-//! Sessions expire 10 % later than nodes believe, and a promotion by the leader is refused while
-//! the owner has a session.
+//! The simulated Raft group: one log of shard table entries and sessions, which nodes apply when
+//! they can reach it. Sessions expire 10 % later than their nodes believe, and the leader cannot
+//! promote a replica while the primary has a session.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,37 +8,32 @@ use crate::consensus::shards::plan::restore_quorum;
 use crate::id::NodeId;
 use crate::wire::shards::{COPIES, ShardChange, ShardEntry, ShardId, ShardStep};
 
-/// A session, by the node's clock, in microseconds.
+/// The duration of a session lease on the node's clock, in microseconds.
 pub const LEASE: u64 = 3_000_000;
 
-/// An entry of its log.
 #[derive(Debug, Clone)]
 pub enum TableEntry {
     Shard(ShardId, ShardEntry),
-    /// A node has a session, of this life.
+    /// A node opened a session in this incarnation.
     Opened(NodeId, u64),
-    /// It has none.
     Ended(NodeId),
 }
 
-/// A node's session.
 #[derive(Debug, Clone, Copy)]
 pub struct Session {
-    /// The process that has it.
+    /// The process that holds the session.
     pub life: u64,
-    /// The entry that opened it, which tells it from others of this life.
+    /// The entry that opened it, which distinguishes the sessions of one incarnation.
     pub entry: usize,
-    /// When it ends.
     pub until: u64,
 }
 
-/// The simulated table of shards.
 #[derive(Debug, Default)]
 pub struct SimShardTable {
     pub log: Vec<TableEntry>,
     pub shards: BTreeMap<ShardId, ShardEntry>,
     pub sessions: BTreeMap<NodeId, Session>,
-    /// Who should hold shards.
+    /// The nodes that should hold shards.
     pub members: BTreeSet<NodeId>,
     /// Whether shards below their write quorum get new replicas, as on a real node. Without this
     /// they behave as in a cluster that has no spare node.
@@ -46,7 +41,7 @@ pub struct SimShardTable {
 }
 
 impl SimShardTable {
-    /// Shards on some of the first members.
+    /// Creates a table that assigns the shards to the founding members.
     pub fn found(members: BTreeSet<NodeId>, shards: u16) -> Self {
         let mut table = Self { members, ..Self::default() };
         for shard in (0..shards).map(ShardId) {
@@ -72,7 +67,7 @@ impl SimShardTable {
         nodes
     }
 
-    /// A renewal arrived; who has no session gets one. Returns the entry that opened it.
+    /// Renews a node's session, or opens one. Returns the entry that opened it.
     pub fn renewed(&mut self, node: NodeId, life: u64, now: u64) -> Option<usize> {
         let known = self.sessions.get(&node);
         if known.is_some_and(|session| session.life > life) {
@@ -87,7 +82,6 @@ impl SimShardTable {
         Some(entry)
     }
 
-    /// Ends sessions.
     pub fn expire(&mut self, now: u64) {
         let over = self.sessions.iter().filter(|(_, session)| session.until <= now);
         let over: Vec<NodeId> = over.map(|(node, _)| *node).collect();
@@ -97,7 +91,7 @@ impl SimShardTable {
         }
     }
 
-    /// What the leader would change of a shard.
+    /// The leader's next change to a shard, if any.
     pub fn plan(&self, id: ShardId) -> Option<ShardChange> {
         let shard = self.shards.get(&id)?;
         let lives = |node: &NodeId| self.sessions.contains_key(node);
@@ -126,7 +120,8 @@ impl SimShardTable {
         Some(ShardChange { shard: id, was: shard.revision, step })
     }
 
-    /// Makes a change, proposed by this owner or by the leader, or refuses it.
+    /// Applies a change from the node `by`, or from the leader if that is `None`. Returns false if
+    /// the change is rejected.
     pub fn change(&mut self, change: &ShardChange, by: Option<NodeId>) -> bool {
         let Some(mut shard) = self.shards.get(&change.shard).cloned() else { return false };
         let of_owner = by == Some(shard.owner);

@@ -1,4 +1,4 @@
-//! The simulated cluster: nodes, clock, queue of what is to happen.
+//! The simulated cluster: its nodes, virtual clock and event queue.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -18,29 +18,28 @@ use crate::state::replica::{ReplicaEvent, ShardReplica};
 use crate::wire::replicas::ReplicaMessage;
 use crate::wire::shards::{ShardChange, ShardId};
 
-/// A bug that is to be found.
+/// A deliberate bug that the simulation must detect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StateFault {
-    /// Nodes answer without looking at their session.
+    /// Nodes respond without checking their session.
     NoLease,
-    /// "Synced" is said before the disk is.
+    /// A sync is reported before the data is durable.
     AckBeforeSync,
-    /// Repeats of an append are not recognised.
+    /// Retried appends are not deduplicated.
     NoDedup,
 }
 
-/// A node's process.
 pub struct SimProcess {
     pub life: u64,
     pub replicas: BTreeMap<ShardId, ShardReplica>,
-    /// How much of Raft's log it has applied.
+    /// The number of Raft entries applied.
     pub learned: usize,
-    /// What it was granted last: for which session, until when by its clock. That may be one whose
-    /// opening it has not applied, nor who was promoted before: then it does not count.
+    /// The latest lease: its session, and its expiry on this node's clock. It counts only once the
+    /// node has applied the entry that opened the session, and thus all earlier promotions.
     pub lease: Option<(usize, u64)>,
-    /// Its session, as far as it has applied the log: the entry that opened it.
+    /// The entry that opened its session, according to the entries applied.
     pub session: Option<usize>,
-    /// Who waits for a ticket.
+    /// The requests of the pending writes.
     pub tickets: BTreeMap<u64, SimRequest>,
 }
 
@@ -49,43 +48,40 @@ pub struct SimStateNode {
     pub process: Option<SimProcess>,
     pub stores: BTreeMap<ShardId, SimStore>,
     pub lives: u64,
-    /// Until when its process stands still.
+    /// The process is paused until this time.
     pub stalled: u64,
-    /// How fast its clock runs, in percent of true time.
+    /// The speed of its clock, as a percentage of true time.
     pub rate: u64,
-    /// How slow its disk is at most, in microseconds.
+    /// The maximum disk latency, in microseconds.
     pub disk: u64,
 }
 
-/// What happens.
 pub enum StateSimEvent {
     Tick(NodeId, u64),
     Renew(NodeId, u64),
-    /// A renewal at Raft: the node's clock when it was sent.
+    /// A renewal reaches Raft. Carries the node's clock at the time of sending.
     Renewed(NodeId, u64, u64),
-    /// The answer to it: for which session, until when.
+    /// The response to a renewal: the session and its expiry.
     Lease(NodeId, u64, (usize, u64)),
-    /// A node hears of what Raft agreed on.
+    /// A node applies committed Raft entries.
     Learn(NodeId, u64),
     Pulse,
     Message(NodeId, NodeId, ReplicaMessage, Bytes),
-    /// The disk has synced.
     Synced(NodeId, u64, ShardId, u64),
-    /// The disk takes writes again.
+    /// A failed disk recovers.
     Reopen(NodeId, u64, ShardId),
-    /// The store, or Raft, answers a copy.
+    /// The store or Raft delivers a result to a replica.
     Told(NodeId, u64, ShardId, ReplicaEvent),
-    /// A proposal at Raft: by whom, in which life, and whether the answer is lost.
+    /// A proposal reaches Raft. The flag is whether the response is lost.
     Propose(NodeId, u64, ShardChange, bool),
     Request(NodeId, SimRequest),
-    /// A read that is about to be answered.
+    /// A read is ready for its response.
     Read(NodeId, u64, SimRequest, u64, Vec<super::disk::SimAppend>),
     Reply(usize, SimReply),
-    /// A client does the next thing.
+    /// A client's timer fires.
     Client(usize),
 }
 
-/// The world.
 pub struct StateSimWorld {
     pub rng: StdRng,
     pub plant: Option<StateFault>,
@@ -96,7 +92,7 @@ pub struct StateSimWorld {
     pub checks: StateInvariants,
     /// True time, in microseconds.
     pub now: u64,
-    /// Proposals fail, per thousand.
+    /// Proposals that fail, per thousand.
     pub raft_fails: u32,
     pub tickets: u64,
     began: Instant,
@@ -106,7 +102,7 @@ pub struct StateSimWorld {
 }
 
 impl StateSimWorld {
-    /// A founded cluster of three to five nodes, running.
+    /// Creates a running cluster of three to five nodes.
     pub fn new(seed: u64, plant: Option<StateFault>) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
         let nodes: Vec<NodeId> = (1..=rng.random_range(3..=5)).map(NodeId).collect();
@@ -150,22 +146,21 @@ impl StateSimWorld {
         world
     }
 
-    /// A digest of all that happened.
+    /// A digest of all recorded events.
     pub fn digest(&self) -> u64 {
         self.digest.finish()
     }
 
-    /// Notes something that happened.
+    /// Adds an event to the digest.
     pub fn note(&mut self, what: impl Hash) {
         (self.now, what).hash(&mut self.digest);
     }
 
-    /// All node ids.
     pub fn ids(&self) -> Vec<NodeId> {
         self.nodes.keys().copied().collect()
     }
 
-    /// Nodes whose process runs and does not stand still.
+    /// The nodes that are running and not paused.
     pub fn running(&self) -> Vec<NodeId> {
         let runs = |node: &SimStateNode| node.process.is_some() && node.stalled <= self.now;
         self.nodes.iter().filter(|(_, node)| runs(node)).map(|(id, _)| *id).collect()
@@ -192,13 +187,13 @@ impl StateSimWorld {
         self.queue.insert((at, self.sequence), what);
     }
 
-    /// In a while.
+    /// Schedules an event after a random delay.
     pub fn soon(&mut self, longest: u64, what: StateSimEvent) {
         let at = self.now + self.rng.random_range(50..longest.max(51));
         self.plan(at, what);
     }
 
-    /// Starts a node's process, if it does not run.
+    /// Starts a node's process, unless it is running.
     pub fn start(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.process.is_none()) else {
             return;
@@ -215,7 +210,6 @@ impl StateSimWorld {
         self.soon(2_000, StateSimEvent::Learn(id, life));
     }
 
-    /// Kills a node's process.
     pub fn kill(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         if node.process.take().is_some() {
@@ -225,7 +219,7 @@ impl StateSimWorld {
         }
     }
 
-    /// Lets time pass until `until`.
+    /// Processes events until the virtual time `until`.
     pub fn pass(&mut self, until: u64) -> Result<(), String> {
         while let Some(((at, _), _)) = self.queue.first_key_value() {
             if *at > until {
@@ -240,7 +234,7 @@ impl StateSimWorld {
         Ok(())
     }
 
-    /// Whether a node's process is that of this life.
+    /// Whether this incarnation of the node is running.
     fn lives(&self, id: NodeId, life: u64) -> bool {
         self.nodes[&id].process.as_ref().is_some_and(|process| process.life == life)
     }
@@ -289,7 +283,7 @@ impl StateSimWorld {
                 if self.reaches_raft(id) {
                     let learned = self.nodes[&id].process.as_ref().map_or(0, |p| p.learned);
                     let newest = self.table.log.len();
-                    // The first that a process hears is all that was agreed before it began.
+                    // A new process first reads everything that was committed before it started.
                     let to = match learned {
                         0 => newest,
                         _ => self.rng.random_range(learned..=newest),
@@ -340,7 +334,7 @@ impl StateSimWorld {
         self.checks.broken()
     }
 
-    /// Raft's leader looks around.
+    /// The Raft leader expires sessions and plans shard changes.
     fn pulse(&mut self) {
         self.soon(200_000, StateSimEvent::Pulse);
         if self.running().len() <= self.nodes.len() / 2 {

@@ -1,4 +1,8 @@
-//! Checkpoints: values made durable, the log compacted, files removed.
+//! Checkpoints, which make the values durable so that the log can be compacted.
+//!
+//! A checkpoint writes each shard's metadata, syncs the file system, and then commits a reference
+//! to that metadata in the log. Obsolete files are removed only after this, so a crash at any point
+//! leaves a usable checkpoint.
 
 use std::sync::atomic::Ordering;
 
@@ -8,13 +12,14 @@ use super::{ShardStore, StoreError};
 use crate::state::values::FileId;
 use crate::wire::shards::ShardId;
 
-/// A checkpoint is written again when it is longer than this and than twice its whole.
+/// A checkpoint file is appended to until it exceeds both this size and twice its last full size.
+/// Then it is rewritten.
 const MIN_REWRITE: u64 = 1 << 20;
 
-/// Shards of which the log was compacted, and up to where.
+/// The shards whose logs were compacted, each with the last record removed.
 pub type CompactedShards = Vec<(ShardId, u64)>;
 
-/// A shard's checkpoint that is written but not durable.
+/// A shard's checkpoint that is written but not yet durable.
 pub(super) struct WrittenCheckpoint {
     shard: ShardId,
     life: u64,
@@ -23,22 +28,23 @@ pub(super) struct WrittenCheckpoint {
 }
 
 impl ShardStore {
-    /// Whether the log is large enough for a checkpoint.
+    /// Whether the log has grown enough to need a checkpoint.
     pub fn wants_checkpoint(&self) -> bool {
-        // A checkpoint does not remove records that copies on other nodes still need.
+        // Also require growth, because a checkpoint cannot remove records that followers still
+        // need.
         let (size, most) = (self.log.size(), self.options.log_bytes);
         size >= most && size >= self.left.load(Ordering::Relaxed) + most / 4
     }
 
-    /// Other copies do not need the log of a shard up to this record any more.
+    /// Allows a later checkpoint to remove the log up to `through`, which no other replica needs.
     pub fn compact(&self, shard: ShardId, through: u64) -> Result<(), StoreError> {
         let mut outline = self.outline(shard)?.lock();
         outline.free = outline.free.max(through);
         Ok(())
     }
 
-    /// Makes all values durable and compacts the logs. Returns up to where each log was compacted,
-    /// and which copies failed. The space of removed values is free after the second checkpoint.
+    /// Makes all values durable and compacts the logs. Returns the compacted shards, and the errors
+    /// of replicas that failed. Deleted values release their space after the second checkpoint.
     pub fn checkpoint(&self, now: u64) -> Result<(CompactedShards, Vec<StoreError>), StoreError> {
         let _one = self.checkpoints.lock();
         let mut written = Vec::new();
@@ -63,12 +69,12 @@ impl ShardStore {
         }
         self.log.purge();
         self.left.store(self.log.size(), Ordering::Relaxed);
-        // There is more room now, so it is measured again.
+        // Space was freed, so measure it again.
         self.room.lock().0 = None;
         Ok((compacted, failed))
     }
 
-    /// The log does not mention these checkpoints, so the next ones must repeat their content.
+    /// Handles checkpoints that the log failed to commit: the next ones must be full checkpoints.
     fn unnoted(&self, written: Vec<WrittenCheckpoint>) -> Result<(), StoreError> {
         for one in written {
             let mut copy = self.shard(one.shard)?.lock();
@@ -80,12 +86,12 @@ impl ShardStore {
         Ok(())
     }
 
-    /// Makes everything that was written to files durable. The caller holds `checkpoints`: an error
-    /// is reported only once, so a concurrent call could succeed after a failed write.
+    /// Makes all file writes durable. The caller must hold `checkpoints`: an error is reported only
+    /// once, so a concurrent call could succeed after a failed write.
     pub(super) fn sync_values(&self) -> Result<(), StoreError> {
         let synced = rustix::fs::syncfs(&self.values_dir);
-        // After a failed sync it is unknown what is durable.
-        synced.map_err(|error| self.log.fail(&format!("syncing the values: {error}")))
+        // After a failed sync, it is unknown what is durable.
+        synced.map_err(|error| self.log.fail(&format!("failed to sync the value files: {error}")))
     }
 
     pub(super) fn write_meta(
@@ -117,7 +123,7 @@ impl ShardStore {
         let flushed = of.files.flush();
         let result = flushed.and_then(|()| {
             let written = meta::write(&dir, at, &mut of.values, all);
-            written.map_err(|error| super::files::fault("writing a checkpoint", &error))
+            written.map_err(|error| super::files::fault("failed to write a checkpoint", &error))
         });
         let len = result.map_err(|fault| of.failed(shard, &fault))?;
         if all {
@@ -128,6 +134,8 @@ impl ShardStore {
         Ok(Some(WrittenCheckpoint { shard, life, meta, doomed }))
     }
 
+    /// Commits references to the synced checkpoints in the log, and compacts each log as far as its
+    /// checkpoint and its followers allow.
     pub(super) fn note_metas(
         &self,
         written: &[WrittenCheckpoint],
@@ -145,6 +153,7 @@ impl ShardStore {
             let through = outline.free.min(durable);
             let compacts = through > note.before.1;
             if compacts {
+                debug_assert!(through <= outline.last, "a checkpoint is ahead of its log");
                 note.before = (outline.term(through), through);
                 let last = outline.last;
                 let next = note.starts.iter().skip(1).map(|(_, first)| *first);
@@ -187,8 +196,8 @@ impl ShardStore {
             super::open::remove_metas(&copy, Some(one.meta.0));
             copy.files.close(&one.doomed)
         };
-        // Removing a large file takes long, so it happens without the shard's lock. The next start
-        // removes files that are left.
+        // Removing a large file is slow, so the shard is not locked. The next start removes any
+        // leftovers.
         doomed.iter().for_each(|path| drop(std::fs::remove_file(path)));
         Ok(())
     }

@@ -1,9 +1,10 @@
-//! Differences make a copy equal to another one without a common log. This file has the messages,
-//! and the side that has the values.
+//! Diffs, which rebuild a replica that the log cannot catch up. This file has the messages and the
+//! exporting side.
 //!
-//! Staged bytes come first, then values, each as of one version of its own, then answers to writes.
-//! Later changes come with the log, from the record on at which the difference began.
-// rkyv's derive makes fields of its own for the variants below, without a word on them.
+//! The importer requests staged data, then values, then write outcomes, then the rows of durable
+//! calls. It fetches only chunks whose hashes differ from what it has. The exporter keeps accepting
+//! writes, so each value is consistent only with its own version. Replaying the log from the diff's
+//! base record makes the replica consistent as a whole.
 
 use bytes::{Bytes, BytesMut};
 use rkyv::{Archive, Deserialize, Serialize};
@@ -23,81 +24,86 @@ use crate::wire::shards::{ShardId, StateKey};
 use crate::wire::state::{CHUNK, ValueVersion};
 use crate::wire::{self, MalformedMessage, WireEncode};
 
-/// Bytes of a part beyond which nothing more is added.
+/// Nothing more is added to a part of this size.
 const FULL: usize = 900 << 10;
-/// Most pages in one request.
+/// The most pages in one request.
 pub const MAX_PAGES: u64 = 224;
-/// Bytes of a row, about.
+/// The approximate encoded size of a [`ChunkMetadata`].
 const ROW: usize = 40;
-/// Most keys in one part: each is held for readers.
+/// The most keys in one part, because each pins a version.
 const MAX_KEYS: usize = 4_096;
 
-/// The requests of the side without the values.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub enum DiffRequest {
-    /// Staged bytes, from this piece on.
+    /// Staged data, starting at this push and fragment.
     Staged(Option<(StageId, u64)>),
-    /// Keys behind this one.
+    /// The keys after this one.
     Keys(Option<StateKey>),
-    /// One key, and its chunks from this one on, if it still is of this version.
-    Key { key: StateKey, at: Option<(ValueVersion, u64)> },
-    /// Bytes.
+    /// One key. With `at`, continues its chunk list from that index if the version is still
+    /// available.
+    Key {
+        key: StateKey,
+        at: Option<(ValueVersion, u64)>,
+    },
     Pages(Vec<WantedPages>),
-    /// Answers, behind this session.
+    /// The write outcomes of the sessions after this one.
     Sessions(Option<SessionId>),
-    /// Accepted calls, from this piece of this one on, if it still is as of this record.
+    /// Rows, starting at this call and fragment. The last number is the record that had last
+    /// changed that row.
     Rows(Option<(CallId, u64, u64)>),
 }
 
-/// Bytes of a value, in pages of [`CHUNK`] bytes.
+/// A range of a value or of its element bounds, in pages of [`CHUNK`] bytes.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub struct WantedPages {
     pub key: StateKey,
     pub version: ValueVersion,
-    /// Of the bounds of its elements, which are in this file.
+    /// The bounds file to read instead of the value.
     pub bounds: Option<u64>,
-    /// First, and how many.
+    /// The first page and the number of pages.
     pub pages: (u64, u64),
 }
 
-/// The answers; bytes follow.
+/// The response to a [`DiffRequest`]. Its payload follows it in the frame.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub enum DiffPart {
-    /// Pieces from this number on, and their bytes.
+    /// Staged pushes, each with the index of its first fragment in this part.
     Staged { rows: Vec<(StageRow, u64)>, next: Option<(StageId, u64)> },
-    /// Keys in order; if `next` is given, more of them are behind the last.
+    /// Keys in order. `more` is where the last key's chunk list continues, and `next` is whether
+    /// more keys follow.
     Keys { keys: Vec<(KeyRow, Vec<ChunkRow>)>, more: Option<u64>, next: bool },
-    /// One key, or chunks behind those sent before; nothing if it is gone.
+    /// One key with its chunks from `first` on, or no entry if it was deleted.
     Key { row: Option<(KeyRow, Vec<ChunkRow>)>, first: u64, more: Option<u64> },
-    /// The bytes of these, and values whose version is not there any more.
+    /// The ranges in the payload, and the keys whose requested version is no longer available.
     Pages { got: Vec<WantedPages>, gone: Vec<StateKey> },
-    /// Answers, and the last record applied.
+    /// Write outcomes, and the exporter's last applied record.
     Sessions { rows: Vec<SessionRow>, next: Option<SessionId>, applied: u64 },
-    /// Accepted calls with their bytes, and where to go on.
+    /// Rows, and the position at which to continue.
     Rows { rows: Vec<RowPieces>, next: Option<(CallId, u64, u64)>, applied: u64 },
 }
 
-/// Some of the pieces of an accepted call.
+/// A row with some of its fragments.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub struct RowPieces {
     pub row: CallRow,
     pub seq: u64,
-    /// The number of the first of these pieces.
+    /// The index of the first of these fragments.
     pub first: u64,
-    /// Whether each is of the order, and its length.
+    /// For each fragment, whether it belongs to the spec rather than the outcome, and its
+    /// length.
     pub pieces: Vec<(bool, u64)>,
 }
 
-/// An archive with bytes behind it.
+/// Encodes a length-prefixed header, followed by the payload.
 pub fn frame(head: &impl WireEncode, bytes: &[u8]) -> Bytes {
     let head = wire::encode(head);
     let len = u32::try_from(head.len()).unwrap_or(u32::MAX);
     [&len.to_le_bytes(), head.as_slice(), bytes].concat().into()
 }
 
-/// The archive's bytes, and those behind it.
+/// Splits a frame into its encoded header and its payload.
 pub fn unframe(bytes: &Bytes) -> Result<(Bytes, Bytes), MalformedMessage> {
-    let short = || MalformedMessage { what: "difference of a shard", why: "it is cut off".into() };
+    let short = || MalformedMessage { what: "shard diff", why: "truncated".into() };
     let (len, rest) = bytes.split_first_chunk::<4>().ok_or_else(short)?;
     let len = u32::from_le_bytes(*len) as usize;
     if len > rest.len() {
@@ -107,15 +113,16 @@ pub fn unframe(bytes: &Bytes) -> Result<(Bytes, Bytes), MalformedMessage> {
 }
 
 impl ShardStore {
-    /// Makes what another copy's [`import_begin`](Self::import_begin) or [`import`](Self::import)
-    /// asked for.
+    /// Builds the part that another replica's [`import_begin`](Self::import_begin) or
+    /// [`import`](Self::import) requested.
     pub fn export(&self, shard: ShardId, request: &Bytes, now: u64) -> Result<Bytes, StoreError> {
         let malformed = |error: MalformedMessage| StoreError::Misuse(error.to_string());
         let (head, _) = unframe(request).map_err(malformed)?;
-        let request: DiffRequest =
-            wire::decode("request of a difference", &head).map_err(malformed)?;
+        let request: DiffRequest = wire::decode("shard diff request", &head).map_err(malformed)?;
         if self.outline(shard)?.lock().note.blank {
-            return Err(StoreError::Misuse(format!("the copy of {shard} is not whole")));
+            return Err(StoreError::Misuse(format!(
+                "cannot export {shard}: the replica is incomplete"
+            )));
         }
         let mut bytes = BytesMut::new();
         let part = match request {
@@ -186,7 +193,7 @@ impl ShardStore {
         for want in wants {
             pages = pages.saturating_add(want.pages.1);
             if pages > MAX_PAGES {
-                return Err(StoreError::Misuse("too many pages are asked for".into()));
+                return Err(StoreError::Misuse(format!("a request exceeds {MAX_PAGES} pages")));
             }
             let before = bytes.len();
             if self.export_want(shard, &want, bytes)? {
@@ -199,7 +206,7 @@ impl ShardStore {
         Ok(DiffPart::Pages { got, gone })
     }
 
-    /// Adds the bytes of some pages; false if they are not there any more.
+    /// Appends the requested pages to `bytes`. Returns false if they are no longer available.
     fn export_want(
         &self,
         shard: ShardId,
@@ -238,15 +245,15 @@ impl ShardStore {
     }
 }
 
-/// How many pages the bounds of elements take.
+/// The number of pages that the bounds of `count` elements occupy.
 pub fn bound_pages(count: u64) -> u64 {
     (count * BOUND).div_ceil(CHUNK)
 }
 
-/// A key, and chunks of it.
 type ListedChunks = (KeyRow, Vec<ChunkRow>);
 
-/// A key with as many chunks as `room` has space for, and where the rest begins.
+/// Lists a key with as many chunks as fit in `capacity` bytes, and returns where the list
+/// continues.
 fn key_part(
     copy: &mut StoredShard,
     key: &StateKey,
@@ -329,7 +336,7 @@ fn export_more(
     let (version, len) = (value.version, value.len);
     let entry = crate::state::values::KeyEntry { value: Some(value.clone()), ..Default::default() };
     let row = KeyRow::of(key, &entry);
-    // Values that the listing names stay readable while it lasts.
+    // Keep the version readable while its chunks are being listed.
     if copy.values.snapshots.held(key, version, now).is_some() {
         copy.values.snapshots.hold(key, (version, len), now + SNAPSHOT_MS);
     }
@@ -354,7 +361,8 @@ fn export_sessions(copy: &StoredShard, after: Option<SessionId>) -> DiffPart {
     DiffPart::Sessions { rows, next: None, applied }
 }
 
-/// Accepted calls from a piece of one on: behind it if it is gone, from its begin if it has changed.
+/// Exports rows from the position `from`. Skips that row if it was removed, and restarts it if it
+/// has changed.
 fn export_rows(
     copy: &StoredShard,
     from: Option<(CallId, u64, u64)>,
@@ -386,19 +394,21 @@ fn export_rows(
         }
         rows.push(part);
         if size >= FULL {
-            // All pieces of this one are there: the next part begins behind it.
+            // This row is complete, so the next part starts after it.
             return Ok(DiffPart::Rows { rows, next: Some((call, u64::MAX, seq)), applied });
         }
     }
     Ok(DiffPart::Rows { rows, next: None, applied })
 }
 
-/// Reads a piece of an accepted call.
+/// Reads and verifies one fragment of a row.
 pub fn read_row(files: &dyn ShardFileSystem, place: &RowPlace) -> Result<Vec<u8>, ApplyFault> {
     let mut bytes = vec![0; usize::try_from(place.len).unwrap_or(usize::MAX)];
     files.read(FileId::Rows(place.file), place.off, &mut bytes)?;
     match xxh3_64(&bytes) == place.hash {
         true => Ok(bytes),
-        false => Err(ApplyFault::Damaged("the bytes of an accepted call are damaged".into())),
+        false => {
+            Err(ApplyFault::Damaged("checksum mismatch in the payload of a durable call".into()))
+        }
     }
 }

@@ -3,26 +3,19 @@
 use crate::state::values::ApplyFault;
 use crate::wire::shards::ShardId;
 
-/// Why the store failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
-    /// The log failed: it is unknown what is durable, and nothing can be written any more. The
-    /// copies of this node are out of use until it starts again.
-    #[error("the log of the state failed: {0}")]
+    /// It is unknown what is durable, and nothing more can be written. All replicas on this node
+    /// are out of service until it restarts.
+    #[error("state log error: {0}")]
     Log(String),
-    /// The disk has no room; the copy is whole.
-    #[error("the disk is full: free some space below the data folder")]
+    /// The replica is intact.
+    #[error("the disk is full; free some space on the file system of the data directory")]
     Full,
-    /// The data is damaged, or the disk refused: this copy must be wiped and made again from the
-    /// others.
-    #[error("the copy of {shard} cannot be used: {why}")]
-    Copy {
-        /// Of which shard.
-        shard: ShardId,
-        /// What was found.
-        why: String,
-    },
-    /// The request makes no sense now; nothing was changed.
+    /// Corruption or an I/O error. The replica must be wiped and rebuilt from another.
+    #[error("the replica of {shard} cannot be used: {why}")]
+    Copy { shard: ShardId, why: String },
+    /// The request is invalid in the current state, and had no effect.
     #[error("{0}")]
     Misuse(String),
 }

@@ -1,4 +1,4 @@
-//! The files of values, and replaced chunks that readers may still need.
+//! The files of a shard's values, and the store of overwritten chunks that readers still need.
 
 use std::collections::HashMap;
 use std::fs::{File, OpenOptions};
@@ -13,20 +13,20 @@ use super::write_back::WriteBackBuffer;
 use crate::state::values::{ApplyFault, FileId, ShardFileSystem};
 use crate::wire::state::CHUNK;
 
-/// Most files that are held open, of each shard.
+/// The most open files per shard.
 const MAX_OPEN: usize = 16;
-/// Most chunks kept for readers: 1 GiB.
+/// The most chunks retained for readers: 1 GiB.
 const MAX_KEPT: u64 = (1 << 30) / CHUNK;
 
-/// Replaced chunks, in a file without a name, for all shards.
+/// Overwritten chunks of all shards, in the slots of an unlinked file.
 #[derive(Debug)]
 pub struct ReplacedChunks {
     file: File,
+    /// The free slots, and the number of slots in the file.
     places: Mutex<(Vec<u64>, u64)>,
 }
 
 impl ReplacedChunks {
-    /// An empty one, in this folder.
     pub fn new(dir: &Path) -> std::io::Result<Self> {
         let path = dir.join("replaced");
         let file =
@@ -56,12 +56,13 @@ impl ReplacedChunks {
         }
     }
 
-    /// Reads one.
     pub fn read(&self, place: u64, into: &mut [u8]) -> Result<(), ApplyFault> {
-        self.file.read_exact_at(into, place * CHUNK).map_err(|error| fault("replaced", &error))
+        self.file
+            .read_exact_at(into, place * CHUNK)
+            .map_err(|error| fault("failed to read a retained chunk", &error))
     }
 
-    /// Returns places.
+    /// Frees the slots, and drains the vector.
     pub fn free(&self, places: &mut Vec<u64>) {
         if places.is_empty() {
             return;
@@ -70,39 +71,35 @@ impl ReplacedChunks {
         all.0.append(places);
         if all.0.len() as u64 == all.1 {
             *all = (Vec::new(), 0);
-            // What is not returned stays until the next time.
+            // If this fails, the space is released the next time that all slots are free.
             let _ = self.file.set_len(0);
         }
     }
 }
 
-/// A file that is held open.
 #[derive(Debug)]
 struct OpenFile {
     file: Arc<File>,
-    /// Whether it was used since unused files were closed last.
+    /// Whether it was used since the last [`ShardFiles::close_idle`].
     used: bool,
 }
 
-/// The files of one shard.
 #[derive(Debug)]
 pub struct ShardFiles {
     dir: PathBuf,
     kept: Arc<ReplacedChunks>,
     open: Mutex<HashMap<FileId, OpenFile>>,
     behind: Mutex<WriteBackBuffer>,
-    /// To be removed after the next checkpoint.
+    /// Files to remove after the next checkpoint.
     pub doomed: Vec<FileId>,
 }
 
 impl ShardFiles {
-    /// Those in this folder; makes it.
     pub fn new(dir: PathBuf, kept: Arc<ReplacedChunks>) -> Self {
         let (open, behind) = (Mutex::default(), Mutex::default());
         Self { dir, kept, open, behind, doomed: Vec::new() }
     }
 
-    /// The folder.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
@@ -121,7 +118,7 @@ impl ShardFiles {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(make).truncate(false);
         let opened = options.open(&path).or_else(|error| {
-            // Too many files are open: closes those of other values.
+            // The process may be out of descriptors, so close this shard's files and retry.
             if is_not_found(&error) {
                 return Err(error);
             }
@@ -131,7 +128,7 @@ impl ShardFiles {
         let opened = match opened {
             Ok(file) => Arc::new(file),
             Err(error) if is_not_found(&error) && !make => return Ok(None),
-            Err(error) => return Err(fault(&name(file), &error)),
+            Err(error) => return Err(file_fault("open", file, &error)),
         };
         if open.len() >= MAX_OPEN
             && let Some(first) = open.keys().next().copied()
@@ -142,16 +139,17 @@ impl ShardFiles {
         Ok(Some(opened))
     }
 
-    /// A file that can be read without the shard's lock, if possible.
+    /// Flushes a file and returns it, so that it can be read without the shard's lock. Returns
+    /// `None` if it does not exist or cannot be flushed.
     pub fn reader(&self, file: FileId) -> Result<Option<Arc<File>>, ApplyFault> {
         match self.flush_one(file) {
-            // Held-back writes cannot be written now, so the file must be read together with them.
+            // The file alone is stale, so it must be read through the write-back buffer.
             Err(ApplyFault::Full) => Ok(None),
             flushed => flushed.and_then(|()| self.get(file, false)),
         }
     }
 
-    /// Writes what is held back. What could not be written is still held back.
+    /// Flushes the write-back buffer. Data that cannot be written stays in the buffer.
     pub fn flush(&self) -> Result<(), ApplyFault> {
         let mut behind = self.behind.lock();
         let put = |file, off, bytes: &[u8]| self.put(file, off, bytes);
@@ -164,20 +162,19 @@ impl ShardFiles {
 
     fn put(&self, file: FileId, off: u64, bytes: &[u8]) -> Result<(), ApplyFault> {
         let Some(open) = self.get(file, true)? else { return Ok(()) };
-        open.write_all_at(bytes, off).map_err(|error| fault(&name(file), &error))
+        open.write_all_at(bytes, off).map_err(|error| file_fault("write", file, &error))
     }
 
-    /// Closes the files that nobody used since the last time.
+    /// Closes the files that were unused since the last call.
     pub fn rest(&self) {
         self.open.lock().retain(|_, open| std::mem::take(&mut open.used));
     }
 
-    /// Where replaced chunks are.
     pub fn kept(&self) -> &Arc<ReplacedChunks> {
         &self.kept
     }
 
-    /// Forgets files that nobody needs any more; tells where they are.
+    /// Closes obsolete files, discards their buffered writes, and returns their paths.
     pub fn close(&self, files: &[FileId]) -> Vec<PathBuf> {
         let (mut behind, mut open) = (self.behind.lock(), self.open.lock());
         let close = |file: &FileId| {
@@ -188,19 +185,18 @@ impl ShardFiles {
         files.iter().map(close).collect()
     }
 
-    /// Removes files that nobody needs any more.
     pub fn remove(&self, files: &[FileId]) {
-        // If one stays, the next start removes it.
+        // The next start removes any leftovers.
         self.close(files).iter().for_each(|path| drop(std::fs::remove_file(path)));
     }
 
-    /// Forgets what was to be written and removed.
+    /// Discards buffered writes and scheduled removals.
     pub fn forget(&mut self) {
         self.behind.lock().clear();
         self.doomed.clear();
     }
 
-    /// Removes everything.
+    /// Removes all files, including checkpoints.
     pub fn wipe(&mut self) -> std::io::Result<()> {
         self.open.lock().clear();
         self.forget();
@@ -211,7 +207,6 @@ impl ShardFiles {
         std::fs::create_dir_all(&self.dir)
     }
 
-    /// All files that are there.
     pub fn list(&self) -> std::io::Result<Vec<FileId>> {
         let entries = std::fs::read_dir(&self.dir)?;
         let names = entries.filter_map(|entry| parse(entry.ok()?.file_name().to_str()?));
@@ -219,7 +214,7 @@ impl ShardFiles {
     }
 }
 
-/// Reads from an open file; what is behind its end is zeros.
+/// Fills `into` from a file. A missing file, or a range past its end, reads as zeros.
 pub fn read_at(file: Option<&File>, off: u64, into: &mut [u8]) -> std::io::Result<()> {
     let mut done = 0;
     while let Some(file) = file {
@@ -231,7 +226,7 @@ pub fn read_at(file: Option<&File>, off: u64, into: &mut [u8]) -> std::io::Resul
             Err(error) => return Err(error),
         }
     }
-    into.get_mut(done..).unwrap_or_default().fill(0);
+    into[done..].fill(0);
     Ok(())
 }
 
@@ -241,7 +236,8 @@ impl ShardFileSystem for ShardFiles {
         let covered = behind.covers(file, off, into.len());
         if !covered {
             let open = self.get(file, false)?;
-            read_at(open.as_deref(), off, into).map_err(|error| fault(&name(file), &error))?;
+            read_at(open.as_deref(), off, into)
+                .map_err(|error| file_fault("read", file, &error))?;
         }
         behind.lay_over(file, off, into);
         if covered || !matches!(file, FileId::Value(_)) {
@@ -249,7 +245,7 @@ impl ShardFileSystem for ShardFiles {
         }
         let put = |file, off, bytes: &[u8]| self.put(file, off, bytes);
         match behind.remember(file, (off, into), &put) {
-            // It can be read again.
+            // Caching is optional.
             Err(ApplyFault::Full) => Ok(()),
             remembered => remembered,
         }
@@ -263,23 +259,23 @@ impl ShardFileSystem for ShardFiles {
     fn cut(&self, file: FileId, len: u64) -> Result<(), ApplyFault> {
         self.flush_one(file)?;
         let Some(open) = self.get(file, false)? else { return Ok(()) };
-        let there = open.metadata().map_err(|error| fault(&name(file), &error))?.len();
+        let there = open.metadata().map_err(|error| file_fault("stat", file, &error))?.len();
         if there <= len {
             return Ok(());
         }
-        open.set_len(len).map_err(|error| fault(&name(file), &error))
+        open.set_len(len).map_err(|error| file_fault("truncate", file, &error))
     }
 
     fn adopt(&mut self, file: FileId, name: FileId) -> Result<bool, ApplyFault> {
         self.flush_one(file)?;
-        // A file with this name is left from an earlier life of the node.
+        // A file with this name may be left over from before a restart.
         self.remove(&[name]);
         match std::fs::hard_link(self.path(file), self.path(name)) {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == ErrorKind::StorageFull => Err(ApplyFault::Full),
-            // The file system has no second names: the bytes are copied.
+            // The file system may not support hard links.
             Err(error) => {
-                tracing::debug!(%error, "a value takes no staged file over");
+                tracing::debug!(%error, "failed to link a staging file; copying its data instead");
                 Ok(false)
             }
         }
@@ -326,7 +322,11 @@ fn parse(name: &str) -> Option<FileId> {
     }
 }
 
-/// What a failed call means.
+fn file_fault(operation: &str, file: FileId, error: &std::io::Error) -> ApplyFault {
+    fault(&format!("failed to {operation} file {}", name(file)), error)
+}
+
+/// Classifies an I/O error, and prefixes its message with `context`.
 pub fn fault(what: &str, error: &std::io::Error) -> ApplyFault {
     match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => ApplyFault::Full,

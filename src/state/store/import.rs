@@ -1,4 +1,4 @@
-//! Differences: the side that is rebuilt.
+//! The importing side of a diff, which rebuilds a replica.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,46 +19,55 @@ use crate::wire;
 use crate::wire::shards::{ShardId, StateKey};
 use crate::wire::state::{CHUNK, chunk_hash};
 
-/// An import under way.
 #[derive(Debug)]
 pub struct StoreImport {
     base: RecordPoint,
-    /// The values that are complete.
+    /// The values that are complete so far.
     values: ShardValues,
-    /// Keys up to this one were listed.
+    /// The last key listed.
     after: Option<StateKey>,
-    /// There are more keys.
+    /// Whether more keys remain to be listed.
     more: bool,
-    /// A key of which more chunks are to be listed, from there on.
+    /// The key whose chunk list is incomplete, and where the list continues.
     listing: Option<(StateKey, u64)>,
-    /// Keys of which bytes are missing: how many pages.
+    /// Incomplete keys, each with its number of missing pages.
     missing: BTreeMap<StateKey, (KeyEntry, u64)>,
-    /// The pages.
+    /// The pages still to request.
     wants: VecDeque<WantedPages>,
-    /// Keys that changed too much.
+    /// Keys to list again, because the listed version is no longer available.
     again: VecDeque<StateKey>,
-    /// Pieces of accepted calls that were written.
+    /// The number of row fragments written.
     pieces: u64,
-    /// Whether nothing is missing.
+    /// Whether all data has been received.
     whole: bool,
-    /// The length of its checkpoint, once that is written.
+    /// The length of the import's checkpoint, once it is written.
     written: Option<u64>,
 }
 
 impl ShardStore {
-    /// Begins to make a copy equal to another, as of this record or later. The copy is blank until
-    /// that is done, its log empty. What it returns is for [`export`](Self::export).
+    /// Starts to rebuild a replica as of record `base` or later, and returns the first request for
+    /// [`export`](Self::export). The replica is blank, with an empty log, until the import
+    /// finishes.
     pub fn import_begin(&self, shard: ShardId, base: RecordPoint) -> Result<Bytes, StoreError> {
         let mut copy = self.shard(shard)?.lock();
         self.blank(&[shard])?;
         std::fs::create_dir_all(copy.files.dir()).map_err(|error| {
-            StoreError::copy(shard, &super::files::fault("making its folder", &error))
+            StoreError::copy(
+                shard,
+                &super::files::fault("failed to create the shard's directory", &error),
+            )
         })?;
-        // Older checkpoints would name records that the log no longer needs to have.
+        // Older checkpoints refer to records that are no longer in the log.
         super::open::remove_metas(&copy, None);
-        // Files of staged bytes may be those of values, too.
-        let all = copy.files.list().unwrap_or_default().into_iter();
+        // A staging file may be a hard link to a value's file, so it must not be reused.
+        let all = copy.files.list().map_err(|error| {
+            StoreError::copy(
+                shard,
+                &super::files::fault("failed to list the shard's files", &error),
+            )
+        })?;
         let staged = all
+            .into_iter()
             .filter(|file| matches!(file, FileId::Stage(_) | FileId::Packed(_) | FileId::Rows(_)));
         copy.files.remove(&staged.collect::<Vec<_>>());
         copy.forget();
@@ -78,19 +87,19 @@ impl ShardStore {
         Ok(frame(&DiffRequest::Staged(None), &[]))
     }
 
-    /// Takes what [`export`](Self::export) made. Tells what to ask next; none when nothing is
-    /// missing: then [`import_finish`](Self::import_finish).
+    /// Imports a part from [`export`](Self::export), and returns the next request. After `None`,
+    /// call [`import_finish`](Self::import_finish).
     pub fn import(&self, shard: ShardId, part: &Bytes) -> Result<Option<Bytes>, StoreError> {
         let bad =
             |error: wire::MalformedMessage| StoreError::Copy { shard, why: error.to_string() };
         let (head, bytes) = unframe(part).map_err(bad)?;
-        let part: DiffPart = wire::decode("part of a difference", &head).map_err(bad)?;
+        let part: DiffPart = wire::decode("shard diff part", &head).map_err(bad)?;
         if !self.has_space_for_others(bytes.len() as u64) {
             return Err(StoreError::Full);
         }
         let mut copy = self.usable(shard)?;
         let StoredShard { import, files, .. } = &mut *copy;
-        let none = || StoreError::Misuse(format!("no import of {shard} is under way"));
+        let none = || StoreError::Misuse(format!("no import of {shard} is in progress"));
         let import = import.as_mut().ok_or_else(none)?;
         let next = import.eat(part, &bytes, files);
         let next = next.map_err(|fault| StoreError::copy(shard, &fault))?;
@@ -98,9 +107,9 @@ impl ShardStore {
         Ok(next.map(|request| frame(&request, &[])))
     }
 
-    /// Makes copies durable that lack nothing any more, all by one sync: their logs go on behind
-    /// their bases then. Tells which failed. One that was started again meanwhile is passed over.
-    /// Takes as long as the disk does; other copies wait for nothing of it.
+    /// Makes complete imports durable with one sync, and restarts each log after its base. Returns
+    /// the replicas that failed, and skips imports that were restarted. This can be slow, but does
+    /// not block other replicas.
     pub fn import_finish(
         &self,
         shards: &[ShardId],
@@ -112,15 +121,15 @@ impl ShardStore {
             failed.extend(written.err().map(|fault| (*shard, StoreError::copy(*shard, &fault))));
         }
         self.sync_values()?;
-        // Held until the log marks the copies as complete, so that a copy that starts again
-        // meanwhile is marked correctly.
+        // Hold the locks until the log marks the replicas as complete, so that a concurrent restart
+        // of an import is not overwritten.
         let mut copies = self.hold(shards)?;
         let mut logs = Vec::new();
         for (shard, copy) in &mut copies {
             let Some(import) = copy.import.take_if(|import| import.written.is_some()) else {
                 continue;
             };
-            copy.whole = import.written.unwrap_or_default();
+            copy.whole = import.written.expect("only imports with a checkpoint are taken");
             let meta = Some((1, copy.whole, import.base.1));
             let note = ShardNote { before: import.base, meta, ..ShardNote::default() };
             logs.push((*shard, Some(note)));
@@ -133,7 +142,7 @@ impl ShardStore {
     }
 }
 
-/// Writes the checkpoint of an import that lacks nothing.
+/// Writes the checkpoint of a complete import.
 fn write_import(copy: &mut StoredShard) -> Result<(), ApplyFault> {
     let dir = copy.files.dir().to_owned();
     let StoredShard { import, files, .. } = copy;
@@ -141,13 +150,14 @@ fn write_import(copy: &mut StoredShard) -> Result<(), ApplyFault> {
     files.flush()?;
     (import.values.term, import.values.applied) = import.base;
     let written = meta::write(&dir, (1, 0), &mut import.values, true);
-    let written = written.map_err(|error| super::files::fault("writing a checkpoint", &error))?;
+    let written =
+        written.map_err(|error| super::files::fault("failed to write a checkpoint", &error))?;
     import.written = Some(written);
     Ok(())
 }
 
 impl StoreImport {
-    /// Takes a part; tells what to ask next.
+    /// Imports a part, and returns the next request.
     fn eat(
         &mut self,
         part: DiffPart,
@@ -195,7 +205,8 @@ impl StoreImport {
         Ok(Some(self.next()))
     }
 
-    /// Takes accepted calls. One that is continued was the last before; if it changed meanwhile, it begins again.
+    /// Imports rows. A row that spans parts continues from the previous part, or restarts if it has
+    /// changed.
     fn rows(
         &mut self,
         rows: Vec<RowPieces>,
@@ -216,7 +227,8 @@ impl StoreImport {
                 self.pieces += 1;
                 let place = self.values.rows.write(IMPORTED | self.pieces, mine, files)?;
                 if of_order { &mut stored.order } else { &mut stored.end }.push(place);
-                // At once: a file of which nothing is needed goes when the next one begins.
+                // Register the fragment now, because a segment without live fragments is removed
+                // when the next one starts.
                 self.values.rows.put(stored.clone());
             }
             self.values.rows.put(stored);
@@ -272,7 +284,8 @@ impl StoreImport {
                 let len = usize::try_from(piece.bytes()).unwrap_or(usize::MAX);
                 let (mine, behind) = rest.split_at_checked(len).ok_or_else(cut_off)?;
                 rest = behind;
-                // Staged bytes that were used meanwhile are not needed: their value comes later.
+                // Ignore fragments of a push that was applied in the meantime. Its value is
+                // imported later.
                 if number == there.pieces().len() as u64 {
                     there.import(piece, mine, files)?;
                 }
@@ -281,7 +294,8 @@ impl StoreImport {
         Ok(())
     }
 
-    /// Notes a key, or chunks behind those before, and what of it is missing here.
+    /// Imports a key or more of its chunk list, and queues requests for the chunks that differ
+    /// locally.
     fn key(
         &mut self,
         row: KeyRow,
@@ -372,7 +386,9 @@ impl StoreImport {
                     for (at, page) in (want.pages.0..).zip(mine.chunks(CHUNK as usize)) {
                         let hash = value.chunks.get(at).map(|chunk| chunk.hash);
                         if hash != Some(chunk_hash(page)) {
-                            return Err(ApplyFault::Damaged("a chunk from the other copy".into()));
+                            return Err(ApplyFault::Damaged(
+                                "checksum mismatch in an imported chunk".into(),
+                            ));
                         }
                     }
                     files.write(FileId::Value(value.file), off, mine)?;
@@ -398,16 +414,16 @@ impl StoreImport {
     }
 }
 
-/// Those of some bounds that count.
+/// Trims a page range of a bounds file to the file's length `end`, and verifies it.
 fn bounds(bytes: &[u8], end: u64, off: u64) -> Result<&[u8], ApplyFault> {
     let len = usize::try_from(end.saturating_sub(off)).unwrap_or(usize::MAX);
-    let bytes = bytes.get(..len.min(bytes.len())).unwrap_or_default();
+    let bytes = &bytes[..len.min(bytes.len())];
     if bytes.chunks(BOUND as usize).any(|one| ElementBound::decode(one).is_none()) {
-        return Err(ApplyFault::Damaged("bounds of elements from the other copy".into()));
+        return Err(ApplyFault::Damaged("checksum mismatch in imported element bounds".into()));
     }
     Ok(bytes)
 }
 
 fn cut_off() -> ApplyFault {
-    ApplyFault::Damaged("a difference is cut off".into())
+    ApplyFault::Damaged("the shard diff is truncated".into())
 }

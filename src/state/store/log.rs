@@ -1,9 +1,11 @@
-//! The log: one engine for all shards of a node, one fsync for what is written together.
+//! The write-ahead log. All shards of a node share one raft-engine instance, so that one fsync
+//! commits the writes of many shards.
 //!
-//! The engine truncates its newest file at the first bad checksum, whether a crash tore the last write
-//! or the disk corrupted an earlier one. As in the Raft log, each commit stores its number, and the
-//! number of the last durable commit is recorded [outside the log](crate::consensus::confirmed). A log
-//! that ends before that commit has lost acknowledged writes.
+//! The engine truncates its newest file at the first bad checksum, whether a crash tore the last
+//! write or the disk corrupted an earlier one. To distinguish the two, each commit stores its
+//! number, as in the Raft log, and the number of the last durable commit is recorded [outside the
+//! log](crate::consensus::confirmed). A log that ends before that commit has lost acknowledged
+//! writes.
 
 use std::io::ErrorKind;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -22,50 +24,49 @@ use crate::consensus::confirmed::{Beside, Confirmed};
 use crate::wire;
 use crate::wire::shards::ShardId;
 
-/// Size at which the engine begins another file.
+/// The size at which the engine starts a new file.
 const FILE_SIZE: ReadableSize = ReadableSize::mb(16);
-/// Size past which the engine removes old files, and moves what it needs of them.
+/// Above this total size, the engine rewrites the live entries of old files and removes those
+/// files.
 const PURGE_SIZE: ReadableSize = ReadableSize::mb(64);
-/// Most entries that are read at once.
+/// The most records returned by one read.
 const MAX_READ: u64 = 4_096;
 
 const KEY: &[u8] = b"shard";
 const KEY_FORMAT: &[u8] = b"format";
 /// The number of the last commit. Logs of earlier releases do not have it.
 const KEY_COMMITS: &[u8] = b"commits";
-/// The file next to the log's directory that has the number of the last durable commit.
+/// The file beside the log directory that holds the number of the last durable commit.
 pub const CONFIRMED_FILE: &str = "confirmed";
-/// Region of the engine for entries of the whole node.
+/// The engine region for keys that belong to no shard.
 const NODE: u64 = 1_000;
-/// Version of what the engine's keys mean.
+/// The format version of the engine's keys and values.
 const FORMAT: u8 = 1;
 
-/// A record of a shard's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShardRecord {
-    /// Of its owner.
+    /// The epoch of the primary that created the record.
     pub term: u64,
-    /// Its number.
     pub seq: u64,
-    /// What it says; empty for nothing.
+    /// Empty for a no-op.
     pub body: Bytes,
 }
 
-/// The last record of something: its term, then its number.
+/// A record's epoch and sequence number.
 pub type RecordPoint = (u64, u64);
 
-/// What the engine keeps of a shard beside its records.
+/// The metadata that the engine stores with a shard's records.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShardNote {
-    /// The log begins behind this.
+    /// The last compacted record. The log starts after it.
     pub before: RecordPoint,
-    /// Where each term begins.
+    /// The first record of each epoch in the log.
     pub starts: Vec<RecordPoint>,
-    /// The last record, where the engine still has later ones that were cut off.
+    /// The last valid record, if the engine still holds later ones that were truncated.
     pub end: Option<u64>,
-    /// The checkpoint: its file, how much of it, and the last record in it.
+    /// The checkpoint's file number, valid length and last applied record.
     pub meta: Option<(u64, u64, u64)>,
-    /// The values are not whole.
+    /// Whether the values are incomplete.
     pub blank: bool,
 }
 
@@ -79,25 +80,23 @@ impl MessageExt for EngineEntries {
     }
 }
 
-/// One change of the log; see [`ShardLog::commit`].
+/// One change in a [`ShardLog::commit`].
 pub enum LogStep<'a> {
-    /// Appends; what is there from the first number on goes.
+    /// Appends records, replacing any existing ones from the first sequence number on.
     Entries(ShardId, &'a [ShardRecord]),
-    /// Replaces the note.
     Note(ShardId, &'a ShardNote),
-    /// Removes the records below this number.
+    /// Removes the records below this sequence number.
     Compact(ShardId, u64),
-    /// Removes all of a shard.
+    /// Removes a shard's records and metadata.
     Clean(ShardId),
 }
 
-/// The engine.
 pub struct ShardLog {
     engine: LogEngine,
     failed: AtomicBool,
-    /// Removed records that the engine has again: see [`ShardLog::remove_again`].
+    /// Compactions to repeat in the next commit; see [`ShardLog::repeat_compaction`].
     back: Mutex<Vec<(ShardId, u64)>>,
-    /// What the last commit was written with.
+    /// The buffer of the last commit, for reuse.
     batch: Mutex<LogBatch>,
     /// The number of the last durable commit, and the file that records it.
     confirmed: Mutex<(u64, Beside)>,
@@ -105,7 +104,7 @@ pub struct ShardLog {
 }
 
 impl ShardLog {
-    /// Opens it, or makes it. Blocks.
+    /// Opens or creates the log.
     pub fn open(dir: &Path) -> Result<Self, raft_engine::Error> {
         let config = Config {
             dir: dir.to_string_lossy().into_owned(),
@@ -119,13 +118,15 @@ impl ShardLog {
         let opened = catch_unwind(AssertUnwindSafe(|| log_files::open(config)));
         let engine = opened.unwrap_or_else(|_| {
             Err(raft_engine::Error::Corruption(
-                "the engine gave up; its message is on stderr".into(),
+                "the storage engine panicked; see stderr for details".into(),
             ))
         })?;
         match engine.get(NODE, KEY_FORMAT) {
             Some(format) if format == [FORMAT] => {}
             Some(other) => {
-                let why = format!("it has format {other:?}, and this build reads {FORMAT}");
+                let why = format!(
+                    "unsupported log format {other:?}; this build supports format {FORMAT}"
+                );
                 return Err(raft_engine::Error::Other(why.into()));
             }
             None => {
@@ -159,14 +160,16 @@ impl ShardLog {
         self.truncated
     }
 
-    /// Makes changes, all or none of them, and durable.
+    /// Applies the steps atomically and durably.
     pub fn commit(&self, steps: &[LogStep<'_>]) -> Result<(), StoreError> {
         if self.failed.load(Ordering::Acquire) {
-            return Err(StoreError::Log("it failed before".into()));
+            return Err(StoreError::Log(
+                "an earlier failure has made the log read-only; restart the node".into(),
+            ));
         }
         let mut back = self.back.lock();
         let again = back.iter().map(|(shard, below)| LogStep::Compact(*shard, *below));
-        // Empty, with the memory of the last one; it is put back when all went well.
+        // Reuse the last commit's buffer. It is put back only on success.
         let mut batch = std::mem::take(&mut *self.batch.lock());
         for step in again.collect::<Vec<_>>().iter().chain(steps) {
             add(&mut batch, step).map_err(|error| StoreError::Misuse(error.to_string()))?;
@@ -185,45 +188,42 @@ impl ShardLog {
                 *self.batch.lock() = batch;
                 return Ok(());
             }
-            // The engine has taken back what was written of it.
+            // The engine has rolled back the partial write.
             Ok(Err(error)) if is_full(&error) => return Err(StoreError::Full),
             Ok(Err(error)) => error.to_string(),
-            Err(_) => "the engine gave up; its message is on stderr".into(),
+            Err(_) => "the storage engine panicked; see stderr for details".into(),
         };
         Err(self.fail(&why))
     }
 
-    /// Notes that the engine has removed records of a shard again, below this number. It moves old
-    /// records to new files, and with the old file it can forget that they were removed. The next
-    /// commit removes them; without that there would be a gap after them, which the engine cannot
-    /// handle.
+    /// Schedules the removal of compacted records that have reappeared. The engine rewrites old
+    /// records into new files, and can lose the compaction command with the old file. The next
+    /// commit must remove them again, because the engine cannot handle the gap that follows them.
     pub fn remove_again(&self, shard: ShardId, below: u64) {
         self.back.lock().push((shard, below));
     }
 
-    /// Whether nothing can be written any more.
     pub fn has_failed(&self) -> bool {
         self.failed.load(Ordering::Acquire)
     }
 
-    /// Nothing can be written any more.
+    /// Rejects all further commits, and returns the error to report.
     pub fn fail(&self, why: &str) -> StoreError {
         self.failed.store(true, Ordering::Release);
         StoreError::Log(why.to_owned())
     }
 
-    /// The note of a shard.
     pub fn note(&self, shard: ShardId) -> Result<Option<ShardNote>, String> {
         let Some(bytes) = self.engine.get(region(shard), KEY) else { return Ok(None) };
-        wire::decode("note of a shard", &bytes).map(Some).map_err(|error| error.to_string())
+        wire::decode("shard log metadata", &bytes).map(Some).map_err(|error| error.to_string())
     }
 
-    /// The numbers of the first and the last record in the engine.
+    /// The sequence numbers of the first and last records in the engine.
     pub fn span(&self, shard: ShardId) -> Option<RecordPoint> {
         Some((self.engine.first_index(region(shard))?, self.engine.last_index(region(shard))?))
     }
 
-    /// Reads records from `from` on and below `end`: at most so many bytes, but at least one.
+    /// Reads records from `from..end`, up to `bytes` bytes but at least one record.
     pub fn read(
         &self,
         shard: ShardId,
@@ -247,7 +247,7 @@ impl ShardLog {
             )
         }));
         let why = match read {
-            Ok(Ok(_)) if entries.is_empty() => "a record is missing in the log".into(),
+            Ok(Ok(_)) if entries.is_empty() => format!("record {from} is missing from the log"),
             Ok(Ok(_)) => {
                 let record = |entry: Entry| ShardRecord {
                     term: entry.term,
@@ -256,8 +256,10 @@ impl ShardLog {
                 };
                 return Ok(entries.into_iter().map(record).collect());
             }
-            Ok(Err(error)) => format!("its log: {error}"),
-            Err(_) => "its log: the engine gave up; its message is on stderr".into(),
+            Ok(Err(error)) => format!("failed to read the log: {error}"),
+            Err(_) => {
+                "failed to read the log: the storage engine panicked; see stderr for details".into()
+            }
         };
         Err(StoreError::Copy { shard, why })
     }
@@ -267,17 +269,16 @@ impl ShardLog {
         *self.batch.lock() = LogBatch::default();
     }
 
-    /// Bytes on disk.
     pub fn size(&self) -> u64 {
         self.engine.get_used_size() as u64
     }
 
-    /// Removes files that are not needed any more.
+    /// Removes log files that are no longer needed.
     pub fn purge(&self) {
         let purged = catch_unwind(AssertUnwindSafe(|| self.engine.purge_expired_files()));
         match purged {
             Ok(Ok(_)) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "removing old files of the state's log"),
+            Ok(Err(error)) => tracing::warn!(%error, "failed to remove old files of the state log"),
             Err(_) => self.failed.store(true, Ordering::Release),
         }
     }
@@ -285,7 +286,7 @@ impl ShardLog {
 
 fn is_full(error: &raft_engine::Error) -> bool {
     match error {
-        // The engine reports only a full disk in this way: it has tried another file.
+        // The engine returns this only for a full disk, after trying a new file.
         raft_engine::Error::TryAgain(_) => true,
         raft_engine::Error::Io(error) => {
             matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)

@@ -1,10 +1,11 @@
-//! The files under the log. They hold the same bytes as those that raft-engine writes by itself, and are cheaper
-//! to write:
+//! The file system layer under raft-engine. It produces the same file format as the default layer,
+//! but makes writes cheaper:
 //!
-//! - Short writes go into blocks that were filled with zeros before. In blocks that are only allocated, each sync would
-//!   have to write that they are in use as well.
-//! - What was written leaves the page cache, and the next write takes those pages. The log is hardly ever read, and a
-//!   virtual machine may have to ask its host for each page that it has not used lately.
+//! - Small writes go into blocks that were zero-filled in advance. With blocks that are only
+//!   allocated, every fsync would also have to update the file's extent metadata.
+//! - Written data is dropped from the page cache, so that the next write reuses those pages. The
+//!   log is rarely read, and a virtual machine may have to fault in each page that it has not used
+//!   recently from its host.
 
 use std::fs::File;
 use std::io::{self, Seek, SeekFrom, Write};
@@ -16,41 +17,38 @@ use raft_engine::env::{DefaultFileSystem, FileSystem, Handle, Permission, WriteE
 use raft_engine::{Config, Engine};
 use rustix::fs::{Advice, fadvise};
 
-/// A block of the file system, in bytes.
+/// The file system's block size.
 const BLOCK: u64 = 4 << 10;
-/// Longest short write. For longer ones the zeros would cost more than they save.
+/// Larger writes do not trigger zero-filling, which would cost more than it saves.
 const SHORT: usize = 32 << 10;
-/// Zeros that are written at once.
+/// One zero-fill.
 static ZEROS: [u8; 256 << 10] = [0; 256 << 10];
 
 type PlainHandle = <DefaultFileSystem as FileSystem>::Handle;
 type PlainWriter = <DefaultFileSystem as FileSystem>::Writer;
 
-/// An engine over such files.
 pub type LogEngine = Engine<LogFiles>;
 
-/// Opens a log, or makes it. Its files are not recycled. Blocks.
+/// Opens or creates a log, with file recycling disabled.
 pub fn open(config: Config) -> raft_engine::Result<LogEngine> {
     let config = Config { enable_log_recycle: false, ..config };
     Engine::open_with_file_system(config, Arc::new(LogFiles))
 }
 
-/// The files.
 pub struct LogFiles;
 
-/// One of them.
 pub struct LogFile {
     plain: Arc<PlainHandle>,
     path: PathBuf,
 }
 
-/// Appends to one.
 pub struct LogWriter {
     plain: PlainWriter,
-    /// The same file: the engine does not lend its descriptor.
+    /// A second descriptor for `fadvise`, because the engine does not expose its own.
     file: Option<File>,
-    /// Up to where blocks are allocated, and up to where they were written.
+    /// The end of the allocated blocks.
     allocated: u64,
+    /// The end of the zero-filled blocks.
     filled: u64,
 }
 
@@ -102,17 +100,17 @@ impl FileSystem for LogFiles {
 }
 
 impl LogWriter {
-    /// Lets the kernel take the cached pages before `end`. It keeps those that are not on the disk yet.
+    /// Drops the clean cached pages before `end`.
     fn uncache(&self, end: u64) {
         if let (Some(file), len @ Some(_)) = (&self.file, NonZeroU64::new(end / BLOCK * BLOCK)) {
             let _ = fadvise(file, 0, len, Advice::DontNeed);
         }
     }
 
-    /// Fills the blocks behind `end`, where the next write goes.
+    /// Zero-fills the blocks after `end`, and seeks back to it.
     fn fill_behind(&mut self, end: u64) -> io::Result<()> {
         self.filled = ((end + ZEROS.len() as u64) / BLOCK * BLOCK).min(self.allocated);
-        // The log is as good without them.
+        // This is only an optimisation, so errors are ignored.
         let _ = self.plain.write_all(&ZEROS[..self.filled.saturating_sub(end) as usize]);
         self.plain.seek(SeekFrom::Start(end)).map(drop)
     }
@@ -127,7 +125,8 @@ impl Write for LogWriter {
             self.uncache(at);
         }
         self.plain.write_all(bytes)?;
-        // Not behind the header of a file: most files of a log with long writes would begin with zeros in vain.
+        // Do not fill after the file header, or a log of large writes would waste a fill on most
+        // files.
         if at > 0 && bytes.len() <= SHORT && needs_pages {
             self.fill_behind(end)?;
         }
@@ -201,10 +200,10 @@ mod tests {
             assert!(written == expected && behind.iter().all(|byte| *byte == 0));
             assert!(found.len() <= allocated);
         }
-        assert!(fills > 30, "blocks were ready for {fills} writes only");
+        assert!(fills > 30, "only {fills} writes left zero-filled blocks");
     }
 
-    /// Bytes that come from the disk when a file is read.
+    /// The bytes fetched from disk when the file is read.
     fn uncached(path: &Path) -> Option<usize> {
         let so_far = || {
             let all = std::fs::read_to_string("/proc/thread-self/io").ok()?;
@@ -226,9 +225,9 @@ mod tests {
             file.sync().unwrap();
         }
         let left = uncached(&path);
-        // As much as can leave here: nothing, where files are in memory.
+        // Compare with dropping everything, which has no effect on an in-memory file system.
         fadvise(File::open(&path).unwrap(), 0, None, Advice::DontNeed).unwrap();
-        assert!(left >= uncached(&path).map(|all| all / 2), "{left:?} bytes have left");
+        assert!(left >= uncached(&path).map(|all| all / 2), "only {left:?} bytes were evicted");
     }
 
     #[test]

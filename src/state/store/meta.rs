@@ -1,5 +1,5 @@
-//! Checkpoints: the metadata of a shard in a file, of which the log notes how much counts.
-// rkyv's derive makes fields of its own for the variants below, without a word on them.
+//! The file format of checkpoints: a shard's metadata as a sequence of checksummed items.
+//! Incremental checkpoints append to the file, and the log records how much of it is valid.
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufReader, BufWriter, Read, Seek, SeekFrom, Write};
@@ -19,28 +19,28 @@ use crate::wire::records::CallRow;
 use crate::wire::shards::StateKey;
 use crate::wire::state::{ByteExtent, ValueVersion, WriteOutcome};
 
-/// Most chunks in one item.
+/// The most chunks in one item.
 const MAX_CHUNKS: usize = 4_096;
-/// Longest item, in bytes.
+/// Limits the allocation for an item whose length is corrupt.
 const MAX_ITEM: usize = 64 << 20;
-/// Before each item: its length, and its hash.
+/// Each item starts with its length and its hash.
 const HEAD: usize = 12;
 
-/// A chunk: where, its record, its hash.
+/// A chunk's index, last record and hash.
 pub type ChunkRow = (u64, u64, u128);
 
-/// A value, without its chunks.
+/// The serialised metadata of a value, without its chunks.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub struct ValueRow {
     pub version: ValueVersion,
     pub len: u64,
     pub file: u64,
-    /// File, count, bytes, end.
+    /// The fields of [`AppendedElements`]: file, count, bytes and end.
     pub elements: (u64, u64, u64, u64),
     pub cuts: Vec<(u64, u64)>,
 }
 
-/// What there is of a key, without its chunks.
+/// A serialised [`KeyEntry`], without its chunks.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub struct KeyRow {
     pub key: StateKey,
@@ -49,7 +49,7 @@ pub struct KeyRow {
     pub value: Option<ValueRow>,
 }
 
-/// Staged bytes.
+/// The serialised metadata of a push's staged data.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub struct StageRow {
     pub id: StageId,
@@ -58,7 +58,7 @@ pub struct StageRow {
     pub pieces: Vec<(Vec<ByteExtent>, u128)>,
 }
 
-/// The answers of a session.
+/// A serialised [`WriterSession`].
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub struct SessionRow {
     pub session: SessionId,
@@ -66,41 +66,37 @@ pub struct SessionRow {
     pub answers: Vec<(u64, WriteOutcome)>,
 }
 
-/// Part of a checkpoint. Later ones replace earlier ones.
+/// One item of a checkpoint. Later items supersede earlier ones.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub enum CheckpointItem {
-    /// A key, with the first of its chunks.
+    /// A key with its first chunks.
     Key(KeyRow, Vec<ChunkRow>),
-    /// More chunks of the key before.
+    /// More chunks of the preceding key.
     More(Vec<ChunkRow>),
-    /// A key without a value and without a token.
+    /// A key that has neither a value nor a fencing token any more.
     Gone(StateKey),
-    /// A session.
     Session(SessionRow),
-    /// A session is forgotten.
     SessionGone(SessionId),
-    /// All that is staged.
+    /// Replaces all staged data.
     Staged(Vec<StageRow>),
-    /// As of this record, and its term; records up to the third may be in the files already.
+    /// Ends a checkpoint, with the last applied record, its epoch, and
+    /// [`ShardValues::replay_through`].
     Done(u64, u64, u64),
-    /// An accepted call.
     Row(Box<StoredRowItem>),
-    /// One that is forgotten.
     RowGone(CallId),
 }
 
-/// An accepted call, and where its bytes are.
+/// A serialised [`StoredRow`].
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub struct StoredRowItem {
     pub row: CallRow,
     pub seq: u64,
-    /// File, place, length, hash.
+    /// The file, offset, length and hash of each fragment.
     pub order: Vec<(u64, u64, u64, u64)>,
     pub end: Vec<(u64, u64, u64, u64)>,
 }
 
 impl StoredRowItem {
-    /// Of a row.
     pub fn of(stored: &StoredRow) -> Self {
         let places =
             |all: &[RowPlace]| all.iter().map(|p| (p.file, p.off, p.len, p.hash)).collect();
@@ -108,7 +104,6 @@ impl StoredRowItem {
         Self { row: stored.row.clone(), seq: stored.seq, order, end }
     }
 
-    /// The row.
     pub fn stored(self) -> StoredRow {
         let places = |all: Vec<(u64, u64, u64, u64)>| {
             let place = |(file, off, len, hash)| RowPlace { file, off, len, hash };
@@ -119,7 +114,6 @@ impl StoredRowItem {
 }
 
 impl KeyRow {
-    /// Of an entry.
     pub fn of(key: &StateKey, entry: &KeyEntry) -> Self {
         let value = entry.value.as_ref().map(|value| ValueRow {
             version: value.version,
@@ -134,7 +128,7 @@ impl KeyRow {
         Self { key: key.clone(), seq: entry.seq, token: entry.token, value }
     }
 
-    /// The entry, without chunks.
+    /// Converts to an entry without chunks.
     pub fn entry(self) -> (StateKey, KeyEntry) {
         let value = self.value.map(|row| {
             let (file, count, bytes, end) = row.elements;
@@ -151,13 +145,11 @@ impl KeyRow {
 }
 
 impl StageRow {
-    /// Of what is staged.
     pub fn of(id: StageId, staged: &StagedBytes) -> Self {
         let pieces = staged.pieces().iter().map(|piece| (piece.extents.clone(), piece.hash));
         Self { id, key: staged.key.clone(), file: staged.file, pieces: pieces.collect() }
     }
 
-    /// What is staged.
     pub fn staged(self, now: u64) -> (StageId, StagedBytes) {
         let mut staged = StagedBytes::new(self.key, self.file, now);
         for (extents, hash) in self.pieces {
@@ -168,25 +160,22 @@ impl StageRow {
 }
 
 impl SessionRow {
-    /// Of a session.
     pub fn of(id: SessionId, session: &WriterSession) -> Self {
         let answers = session.answers.iter().map(|(number, written)| (*number, written.clone()));
         Self { session: id, settled: session.settled, answers: answers.collect() }
     }
 
-    /// The session.
     pub fn session(self) -> (SessionId, WriterSession) {
         let answers = self.answers.into_iter().collect();
         (self.session, WriterSession { settled: self.settled, answers })
     }
 }
 
-/// Where a checkpoint of this number is.
 pub fn path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("meta-{number}"))
 }
 
-/// The number in a name that [`path`] made.
+/// Parses the number from a file name that [`path`] produced.
 pub fn number(name: &str) -> Option<u64> {
     name.strip_prefix("meta-")?.parse().ok()
 }
@@ -221,7 +210,7 @@ impl CheckpointWriter {
     }
 }
 
-/// The chunks of an entry, from one on.
+/// The metadata of an entry's chunks, starting at index `from`.
 pub fn chunk_rows(entry: &KeyEntry, from: u64) -> impl Iterator<Item = ChunkRow> + '_ {
     let value = entry.value.as_ref();
     let rows = move |value: &'_ StoredValue| {
@@ -234,8 +223,8 @@ pub fn chunk_rows(entry: &KeyEntry, from: u64) -> impl Iterator<Item = ChunkRow>
     value.map(rows).unwrap_or_default().into_iter()
 }
 
-/// Writes what changed behind the first `len` bytes of a checkpoint, or all into a new one. Returns
-/// how long it is then; it is not durable yet.
+/// Writes a checkpoint at `at`, a file number and offset: either everything, or the changes since
+/// the last one. Returns the file's new length. Does not sync.
 pub fn write(
     dir: &Path,
     at: (u64, u64),
@@ -285,14 +274,15 @@ pub fn write(
     Ok(out.1)
 }
 
-/// Reads a checkpoint of this length.
+/// Loads a checkpoint from `at`, a file number and valid length.
 pub fn read(dir: &Path, at: (u64, u64), now: u64) -> Result<ShardValues, String> {
     let (number, len) = at;
     let path = path(dir, number);
-    let file = File::open(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-    let damaged = |why: &str| format!("{} is damaged: {why}", path.display());
+    let file =
+        File::open(&path).map_err(|error| format!("failed to open {}: {error}", path.display()))?;
+    let damaged = |why: &str| format!("{} is corrupt: {why}", path.display());
     if file.metadata().map_err(|error| damaged(&error.to_string()))?.len() < len {
-        return Err(damaged("it is cut off"));
+        return Err(damaged("the file is truncated"));
     }
     let mut reader = BufReader::with_capacity(1 << 18, file.take(len));
     let mut values = ShardValues::default();
@@ -303,7 +293,7 @@ pub fn read(dir: &Path, at: (u64, u64), now: u64) -> Result<ShardValues, String>
         load(&mut values, &mut last, item, now);
     }
     if !done {
-        return Err(damaged("it has no end"));
+        return Err(damaged("the end marker is missing"));
     }
     values.dirty.clear();
     values.sessions.dirty.clear();
@@ -311,7 +301,8 @@ pub fn read(dir: &Path, at: (u64, u64), now: u64) -> Result<ShardValues, String>
     Ok(values)
 }
 
-/// The last record of any checkpoint that was begun, also if it was never noted: the log had it.
+/// The last applied record of any checkpoint file in `dir`, even one that was never committed. The
+/// log must have contained that record.
 pub fn newest(dir: &Path) -> u64 {
     let mut newest = 0;
     for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
@@ -335,21 +326,21 @@ fn item(reader: &mut impl Read) -> Result<Option<CheckpointItem>, String> {
     while let Some(rest) = head.get_mut(got..).filter(|rest| !rest.is_empty()) {
         match reader.read(rest).map_err(|error| error.to_string())? {
             0 if got == 0 => return Ok(None),
-            0 => return Err("it is cut off".into()),
+            0 => return Err("the file is truncated".into()),
             read => got += read,
         }
     }
     let [a, b, c, d, hash @ ..] = head;
     let len = u32::from_le_bytes([a, b, c, d]) as usize;
     if len > MAX_ITEM {
-        return Err("an item is too long".into());
+        return Err("an item exceeds the size limit".into());
     }
     let mut bytes = vec![0; len];
     reader.read_exact(&mut bytes).map_err(|error| error.to_string())?;
     if xxh3_64(&bytes) != u64::from_le_bytes(hash) {
-        return Err("the hash of an item is another".into());
+        return Err("checksum mismatch".into());
     }
-    wire::decode("item of a checkpoint", &bytes).map(Some).map_err(|error| error.to_string())
+    wire::decode("checkpoint item", &bytes).map(Some).map_err(|error| error.to_string())
 }
 
 fn load(values: &mut ShardValues, last: &mut Option<StateKey>, item: CheckpointItem, now: u64) {
@@ -381,13 +372,12 @@ fn load(values: &mut ShardValues, last: &mut Option<StateKey>, item: CheckpointI
         CheckpointItem::Done(applied, term, lenient) => {
             (values.applied, values.term, values.lenient) = (applied, term, lenient);
         }
-        // Files that are not needed are removed by who opens the copy.
+        // The caller removes unused files after loading.
         CheckpointItem::Row(item) => values.rows.put(item.stored()),
         CheckpointItem::RowGone(call) => values.rows.remove(call),
     }
 }
 
-/// Adds chunks to an entry.
 pub fn add(entry: &mut KeyEntry, chunks: &[ChunkRow]) {
     if let Some(value) = &mut entry.value {
         for (at, seq, hash) in chunks {

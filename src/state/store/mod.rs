@@ -1,28 +1,33 @@
-//! The copies of shards on this node's disk: a log, files of values, checkpoints.
+//! On-disk storage for this node's shard replicas: a write-ahead log, value files and checkpoints.
 //!
-//! Everything here blocks and may be called from any thread. A shard's log is written by
-//! [`ShardStore::write`] (one fsync for all shards that are written together), and its records are
-//! applied by [`ShardStore::apply`] once they are committed. Reads wait for no fsync.
+//! All methods block, and may be called from any thread. [`ShardStore::write`] logs the records of
+//! many shards with one fsync (group commit), and [`ShardStore::apply`] applies them to the value
+//! files once they are committed. Reads never wait for an fsync. [`values`](crate::state::values)
+//! defines what operations and records mean.
 //!
-//! - `decide` and `note` as in [`values`](crate::state::values); `read` does what was planned.
-//! - [`ShardStore::checkpoint`] makes the values durable and removes what the log need not keep;
-//!   call it when [`ShardStore::wants_checkpoint`] says so, every minute, and when the node stops.
-//!   It tells what was compacted. (What was written in part since the last one is not verified when
-//!   a node starts after a crash: it is hashed again.)
-//! - [`StoreError::Copy`] from anything: the copy is to be wiped by [`ShardStore::wipe`], and
-//!   caught up. [`OpenedShard::damage`] or [`OpenedShard::blank`] say so too. [`StoreError::Log`]:
-//!   all copies of the node stand back, and it ends: the next start finds what is whole.
-//! - [`StoreError::Full`]: the copy is whole, and must not be wiped: other copies may be full too.
-//!   It stands back, and goes on with what [`ShardStore::opened`] says that it has when there is
-//!   room.
-//! - A full disk refuses writes before they are logged: `reserve` bytes stay free, half of them
-//!   for what frees space.
-//! - A copy is caught up by [`ShardStore::import_begin`], then [`ShardStore::export`] on the other
-//!   side and [`ShardStore::import`] on this one in turns, until nothing more is wanted; then
-//!   [`ShardStore::import_finish`], for many at once. Until then it is blank.
-//! - [`OpenedShard::is_new`]: the disk knows nothing of the shard. In a store that [is
-//!   new](ShardStore::is_new) on a node that is not, the disk was lost: treat what the node is said
-//!   to have as blank, and [`ShardStore::wipe`] it as such.
+//! # Checkpoints
+//! [`ShardStore::checkpoint`] makes the values durable and compacts the log. Call it when
+//! [`ShardStore::needs_checkpoint`] returns true, every minute, and at shutdown. Recovery loads the
+//! last checkpoint and replays the log. Chunks that the replay writes partially are hashed again
+//! rather than verified.
+//!
+//! # Failures
+//! - [`StoreError::Replica`], [`OpenedShard::damage`] or [`OpenedShard::blank`]: the replica must
+//!   be [wiped](ShardStore::wipe) and rebuilt from another.
+//! - [`StoreError::Log`]: all replicas on the node go out of service, and the node stops. The next
+//!   start recovers what is intact.
+//! - [`StoreError::Full`]: the replica is intact and must not be wiped, because the other disks may
+//!   be full too. It goes out of service, and resumes from [`ShardStore::shard_status`] when there
+//!   is space. Writes are normally rejected before they are logged: `reserve` bytes stay free, half
+//!   of them for operations that free space.
+//! - [`OpenedShard::is_new`]: the disk has no trace of the shard. If the store [is
+//!   new](ShardStore::is_new) but the node is not, the disk was lost, and the node's replicas must
+//!   be wiped as blank.
+//!
+//! # Rebuilding a replica
+//! Call [`ShardStore::import_begin`]. Then alternate between [`ShardStore::export`] on the source
+//! and [`ShardStore::import`] here, until there are no more requests. The replica is blank until
+//! [`ShardStore::import_finish`], which can complete many imports at once.
 
 mod checkpoint;
 mod diff;
@@ -55,18 +60,16 @@ pub use write::{ApplyTurn, LogWrite};
 use crate::wire::shards::ShardId;
 use shard::{ShardOutline, StoredShard};
 
-/// How long the measured free space of the disk is used: measuring it for each write would take
-/// longer than deciding the write. The reserve covers what others write meanwhile.
+/// How long a measurement of free disk space is reused. Measuring for every write would take longer
+/// than deciding it. The reserve covers what other writers use in the meantime.
 const FREE_FOR: Duration = Duration::from_millis(20);
 
-/// The settings of a store.
 #[derive(Debug, Clone)]
 pub struct StoreOptions {
-    /// The folder of everything.
     pub dir: PathBuf,
-    /// Bytes of the disk that stay free.
+    /// The bytes of disk space to keep free.
     pub reserve: u64,
-    /// Size of the log at which a checkpoint is wanted.
+    /// The log size that triggers a checkpoint.
     pub log_bytes: u64,
     /// Whether the cluster has other nodes, from which a corrupt log can be recovered. Without them
     /// a corrupt log is an error, and nothing is wiped.
@@ -74,13 +77,12 @@ pub struct StoreOptions {
 }
 
 impl StoreOptions {
-    /// The default settings, in this folder.
     pub fn new(dir: PathBuf) -> Self {
         Self { dir, reserve: 256 << 20, log_bytes: 128 << 20, has_peers: true }
     }
 }
 
-/// All copies of this node.
+/// The storage of all replicas on this node.
 pub struct ShardStore {
     options: StoreOptions,
     is_new: bool,
@@ -88,17 +90,15 @@ pub struct ShardStore {
     /// Opened before the first write and kept open for `syncfs`, which is only certain to report
     /// write-back errors that happened after its descriptor was opened.
     values_dir: std::fs::File,
-    /// The logs' outlines.
     outlines: Vec<Mutex<ShardOutline>>,
     shards: Vec<Mutex<StoredShard>>,
     /// Held while the log is written.
     writer: Mutex<()>,
-    /// One checkpoint at a time, or copies that are finished. Held while the disk works, so nothing
-    /// that others wait for may take it.
+    /// Serialises checkpoints and the completion of imports. It is held during slow disk I/O, so
+    /// latency-sensitive paths must not take it.
     checkpoints: Mutex<()>,
-    /// How long the log was after the last one.
     left: AtomicU64,
-    /// What was free on the disk, and when.
+    /// When free disk space was last measured, and the estimate in bytes.
     room: Mutex<(Option<Instant>, u64)>,
 }
 
@@ -107,13 +107,12 @@ impl ShardStore {
         self.shards.get(usize::from(shard.0)).ok_or_else(|| unknown(shard))
     }
 
-    /// Whether the log failed. What the disk has of it only the next start of the node can tell.
+    /// Whether the log has failed. Only a restart of the node can determine what is durable.
     pub fn has_failed(&self) -> bool {
         self.log.has_failed()
     }
 
-    /// Locks several copies, always in the same order: otherwise two callers could wait for each
-    /// other.
+    /// Locks several replicas in ascending order, to avoid deadlock.
     fn hold(
         &self,
         shards: &[ShardId],
@@ -122,7 +121,7 @@ impl ShardStore {
         shards.into_iter().map(|shard| Ok((shard, self.shard(shard)?.lock()))).collect()
     }
 
-    /// The values of a copy that is not damaged.
+    /// Locks a replica, or fails if it is damaged.
     fn usable(&self, shard: ShardId) -> Result<MutexGuard<'_, StoredShard>, StoreError> {
         let copy = self.shard(shard)?.lock();
         match &copy.damage {
@@ -135,29 +134,30 @@ impl ShardStore {
         self.outlines.get(usize::from(shard.0)).ok_or_else(|| unknown(shard))
     }
 
-    /// Closes files that nobody used since the last time; a copy that is busy keeps its own. Also
-    /// frees the log's write buffer.
+    /// Frees the log's write buffer, and closes files that were unused since the last call. Skips
+    /// replicas that are locked.
     pub fn rest(&self) {
         self.log.free_buffer();
         self.shards.iter().filter_map(Mutex::try_lock).for_each(|copy| copy.files.rest());
     }
 
-    /// What is free for writes.
+    /// Whether a client write of this size leaves the whole reserve free.
     pub fn has_space(&self, bytes: u64) -> bool {
         self.free() >= bytes.saturating_add(self.options.reserve)
     }
 
-    /// Whether this node can take so much of what others decide.
+    /// Whether replicating this many bytes from a primary leaves half of the reserve free.
     pub fn has_space_for_others(&self, bytes: u64) -> bool {
         self.free() >= bytes.saturating_add(self.options.reserve / 2)
     }
 
-    /// Whether the log can take so much, also of what frees space.
+    /// Whether logging this many bytes leaves a quarter of the reserve free. This applies even to
+    /// operations that free space.
     pub fn has_log_space(&self, bytes: u64) -> bool {
         self.free() >= bytes.saturating_add(self.options.reserve / 4)
     }
 
-    /// What was free a moment ago, less what was asked for since.
+    /// The most recent measurement of free disk space, minus the writes since.
     pub fn free(&self) -> u64 {
         let mut free = self.room.lock();
         let now = Instant::now();
@@ -168,7 +168,7 @@ impl ShardStore {
         free.1
     }
 
-    /// Notes that so many bytes are about to be written.
+    /// Deducts an upcoming write from the estimate of free space.
     fn spend(&self, bytes: u64) {
         let mut free = self.room.lock();
         free.1 = free.1.saturating_sub(bytes);
@@ -176,7 +176,7 @@ impl ShardStore {
 }
 
 fn unknown(shard: ShardId) -> StoreError {
-    StoreError::Misuse(format!("there is no {shard}"))
+    StoreError::Misuse(format!("{shard} does not exist"))
 }
 
 #[cfg(test)]

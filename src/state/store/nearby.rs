@@ -1,5 +1,5 @@
-//! Reads for the local tier of this node, whether it owns the shard or not. What is applied here is committed, but
-//! may be old: only the owner knows.
+//! Reads for this node's value cache, from any local replica. Applied data is committed but may be
+//! stale, so the caller must confirm the version with the primary.
 
 use std::ops::Range;
 
@@ -11,7 +11,8 @@ use crate::wire::shards::StateKey;
 use crate::wire::state::{CHUNK, ValueVersion, chunk_hash};
 
 impl ShardStore {
-    /// The version and length of a value here. Never waits: `None` also while the shard is busy.
+    /// The version and length of the local replica's value. Never blocks, and returns `None` if the
+    /// shard is locked.
     pub fn stored_version(&self, key: &StateKey) -> Option<(ValueVersion, u64)> {
         if self.outline(key.shard()).ok()?.try_lock()?.note.blank {
             return None;
@@ -20,8 +21,9 @@ impl ShardStore {
         settled(&copy, key).map(|value| (value.version, value.len))
     }
 
-    /// Reads whole chunks of that version, and returns their hashes. `None` if they have changed, or are damaged:
-    /// nothing is kept for this reader, who asks the owner then.
+    /// Reads whole chunks of a version, and returns their hashes. Returns `None` if they have
+    /// changed or are corrupt. The version is not pinned, so the caller then falls back to the
+    /// primary.
     pub fn read_stored(
         &self,
         (key, version): (&StateKey, ValueVersion),
@@ -46,7 +48,7 @@ impl ShardStore {
     }
 }
 
-/// A value whose chunks are all of its version.
+/// Returns the value, unless its file may contain chunks of another version.
 fn settled<'a>(copy: &'a StoredShard, key: &StateKey) -> Option<&'a StoredValue> {
     let values = &copy.values;
     let is_whole =

@@ -1,4 +1,4 @@
-//! Opens the copies on the disk, and wipes them.
+//! Recovery of the store at startup, and wiping of replicas.
 
 use std::fs::File;
 use std::io::ErrorKind;
@@ -15,24 +15,26 @@ use super::{ShardStore, StoreError, StoreOptions};
 use crate::state::values::{ApplyFault, FileId, IMPORTED};
 use crate::wire::shards::{SHARDS, ShardId};
 
-/// The note of a copy that must be rebuilt.
+/// The log metadata of a replica that must be rebuilt.
 const BLANK: ShardNote =
     ShardNote { before: (0, 0), starts: Vec::new(), end: None, meta: None, blank: true };
 
 impl ShardStore {
-    /// Opens what is in the folder, or makes it. A damaged log makes all copies blank, or is an error
-    /// if the node [has no peers](StoreOptions::has_peers).
+    /// Opens or creates the store. A corrupt log leaves all replicas blank, or is an error if the
+    /// node [has no peers](StoreOptions::has_peers).
     pub fn open(options: StoreOptions, now: u64) -> Result<Self, StoreError> {
-        let failed = |what: &str, why: String| StoreError::Log(format!("{what}: {why}"));
         let dir = &options.dir;
+        let failed = |operation: &str, error: std::io::Error| {
+            StoreError::Log(format!("failed to {operation} in {}: {error}", dir.display()))
+        };
         let is_new = !dir.join("log").exists();
         std::fs::create_dir_all(dir.join("values"))
-            .map_err(|error| failed("making its folder", error.to_string()))?;
+            .map_err(|error| failed("create the values directory", error))?;
         let values_dir = File::open(dir.join("values"))
-            .map_err(|error| failed("opening its directory", error.to_string()))?;
+            .map_err(|error| failed("open the values directory", error))?;
         let (log, damage) = open_log(&options)?;
         let kept =
-            ReplacedChunks::new(dir).map_err(|error| failed("its folder", error.to_string()))?;
+            ReplacedChunks::new(dir).map_err(|error| failed("create a temporary file", error))?;
         let kept = Arc::new(kept);
         let opened: Vec<(ShardOutline, StoredShard)> = (0..SHARDS)
             .map(ShardId)
@@ -69,12 +71,12 @@ impl ShardStore {
         Ok(store)
     }
 
-    /// Whether nothing was in its folder when it was opened.
+    /// Whether the log did not exist when the store was opened.
     pub fn is_new(&self) -> bool {
         self.is_new
     }
 
-    /// What there is of a shard.
+    /// The current state of a shard's log and values.
     pub fn opened(&self, shard: ShardId) -> Result<OpenedShard, StoreError> {
         let (note, last, is_new) = {
             let outline = self.outline(shard)?.lock();
@@ -92,14 +94,14 @@ impl ShardStore {
         })
     }
 
-    /// Removes the copy of a shard, log and values. What is left is blank, to be made whole by an
-    /// import, or else new: as if the disk knew nothing of it.
+    /// Removes a replica's log and values. The shard is then either `blank`, awaiting an import, or
+    /// new, as if it had never been stored.
     pub fn wipe(&self, shard: ShardId, blank: bool) -> Result<OpenedShard, StoreError> {
         self.wipe_all(&[shard], blank)?;
         self.opened(shard)
     }
 
-    /// The same for several, by one fsync.
+    /// Wipes several replicas with one fsync.
     pub fn wipe_all(&self, shards: &[ShardId], blank: bool) -> Result<(), StoreError> {
         let mut copies = self.hold(shards)?;
         let begun: Vec<_> =
@@ -108,7 +110,8 @@ impl ShardStore {
         let mut result = Ok(());
         for (shard, copy) in &mut copies {
             let wiped = copy.files.wipe();
-            let fault = wiped.map_err(|error| super::files::fault("removing its files", &error));
+            let fault = wiped
+                .map_err(|error| super::files::fault("failed to remove the shard's files", &error));
             copy.forget();
             copy.damage = fault.as_ref().err().map(ToString::to_string);
             result = result.and(fault.map_err(|fault| StoreError::copy(*shard, &fault)));
@@ -116,10 +119,11 @@ impl ShardStore {
         result
     }
 
-    /// The disk was full while a record was applied. The copy returns to its checkpoint, as after a
-    /// crash; the later records are applied again from the log.
+    /// Rolls a replica back to its checkpoint, as after a crash, when the disk filled up while a
+    /// record was being applied. Later records are replayed from the log.
     pub(super) fn fall_back(&self, shard: ShardId, copy: &mut StoredShard, now: u64) -> StoreError {
-        // No checkpoint is noted meanwhile; one that is being made is of the life before.
+        // The lock prevents a checkpoint commit, and the new generation invalidates one in
+        // progress.
         let _writer = self.writer.lock();
         match self.outline(shard) {
             Ok(outline) => outline.lock().life += 1,
@@ -132,8 +136,8 @@ impl ShardStore {
         }
     }
 
-    /// Makes copies blank, with empty logs, for an import: several by one fsync. Copies that are
-    /// blank already stay as they are.
+    /// Marks replicas as blank and empties their logs with one fsync, in preparation for an import.
+    /// Skips those that are already in that state.
     pub fn blank(&self, shards: &[ShardId]) -> Result<(), StoreError> {
         let mut others = Vec::new();
         for shard in shards {
@@ -145,7 +149,7 @@ impl ShardStore {
         self.begin_logs(&others)
     }
 
-    /// Starts logs again: with a note, or as if the disk knew nothing of the shard.
+    /// Empties logs and sets their metadata. Without metadata, a shard becomes new.
     pub(super) fn begin_logs(
         &self,
         logs: &[(ShardId, Option<ShardNote>)],
@@ -171,7 +175,7 @@ impl ShardStore {
     }
 }
 
-/// Opens the log; a damaged one is removed, and why it is.
+/// Opens the log. If it is unreadable, replaces it with an empty one and also returns the reason.
 fn open_log(options: &StoreOptions) -> Result<(ShardLog, Option<String>), StoreError> {
     let dir = &options.dir.join("log");
     let damaged = match ShardLog::open(dir) {
@@ -184,7 +188,8 @@ fn open_log(options: &StoreOptions) -> Result<(ShardLog, Option<String>), StoreE
             )));
         }
         Ok(log) if log.was_truncated() => {
-            // No replica is trusted to be complete after a start: it compares its log with the others.
+            // This is safe because no replica is assumed to be complete after a start. Each
+            // compares its log with the others.
             tracing::error!(
                 dir = %dir.display(),
                 "the state log is corrupt: acknowledged writes are missing, and will be recovered \
@@ -195,12 +200,14 @@ fn open_log(options: &StoreOptions) -> Result<(ShardLog, Option<String>), StoreE
         Ok(log) => return Ok((log, None)),
         Err(raft_engine::Error::Corruption(why)) => why,
         Err(raft_engine::Error::InvalidArgument(why)) => why,
-        // The engine tries to cut the damage off a file that is not the last one, which it has open
-        // for reading only.
+        // The engine tries to truncate a corrupt file that is not the last, and that it has opened
+        // read-only.
         Err(raft_engine::Error::Io(error)) if error.kind() == ErrorKind::InvalidInput => {
             error.to_string()
         }
-        Err(other) => return Err(StoreError::Log(format!("opening it: {other}"))),
+        Err(other) => {
+            return Err(StoreError::Log(format!("failed to open {}: {other}", dir.display())));
+        }
     };
     if !options.has_peers {
         return Err(StoreError::Log(format!(
@@ -209,12 +216,16 @@ fn open_log(options: &StoreOptions) -> Result<(ShardLog, Option<String>), StoreE
             dir.display()
         )));
     }
-    tracing::error!(why = damaged, "the log of the state is damaged: its copies are made again");
+    tracing::error!(
+        why = damaged,
+        "the state log is corrupt; rebuilding all replicas from other nodes"
+    );
     let again = std::fs::remove_dir_all(dir)
         .map_err(|error| error.to_string())
         .and_then(|()| ShardLog::open(dir).map_err(|error| error.to_string()));
-    let log = again.map_err(|why| StoreError::Log(format!("making it again: {why}")))?;
-    Ok((log, Some(format!("the log is damaged: {damaged}"))))
+    let log = again
+        .map_err(|why| StoreError::Log(format!("failed to recreate {}: {why}", dir.display())))?;
+    Ok((log, Some(format!("the log is corrupt: {damaged}"))))
 }
 
 fn open_shard(
@@ -229,7 +240,7 @@ fn open_shard(
         Ok(Some(loaded)) => outline = loaded,
         Ok(None) => outline.is_new = true,
         Err(why) => {
-            tracing::error!(%shard, why, "a copy is damaged");
+            tracing::error!(%shard, why, "failed to load a shard replica");
             copy.damage = Some(why);
         }
     }
@@ -242,19 +253,20 @@ fn load(
     copy: &mut StoredShard,
     now: u64,
 ) -> Result<Option<ShardOutline>, String> {
-    std::fs::create_dir_all(copy.files.dir()).map_err(|error| error.to_string())?;
+    std::fs::create_dir_all(copy.files.dir())
+        .map_err(|error| format!("failed to create {}: {error}", copy.files.dir().display()))?;
     let Some(note) = log.note(shard)? else {
         return match log.span(shard) {
             None if is_empty(copy) => Ok(None),
-            None => Err("its log is lost".into()),
-            Some(_) => Err("its log has records, and nothing on them".into()),
+            None => Err("the shard has files but no log".into()),
+            Some(_) => Err("the log has records but no metadata".into()),
         };
     };
     let mut outline = ShardOutline { last: note.before.1, note, ..ShardOutline::default() };
     if let Some((first, last)) = log.span(shard) {
         let before = outline.note.before.1;
         if first > before + 1 {
-            return Err(format!("its log begins with record {first}"));
+            return Err(format!("the log is missing the records before {first}"));
         }
         if first <= before {
             log.remove_again(shard, before + 1);
@@ -267,18 +279,23 @@ fn load(
     if let Some((number, len, applied)) = outline.note.meta {
         copy.values = meta::read(copy.files.dir(), (number, len), now)?;
         if copy.values.applied != applied {
-            return Err("its checkpoint is another".into());
+            return Err("the checkpoint does not match the log's metadata".into());
         }
         copy.whole = len;
     }
     let applied = copy.values.applied;
     if applied < outline.note.before.1 || applied > outline.last {
         let log = (outline.note.before.1, outline.last);
-        return Err(format!("its checkpoint is of record {applied}, its log of those in {log:?}"));
+        return Err(format!(
+            "the checkpoint at record {applied} is outside the log's range {log:?}"
+        ));
     }
     let newest = meta::newest(copy.files.dir());
     if newest > outline.last {
-        return Err(format!("its log ends with record {}, and had {newest}", outline.last));
+        return Err(format!(
+            "the log ends at record {}, but a checkpoint includes record {newest}",
+            outline.last
+        ));
     }
     copy.values.lenient = copy.values.lenient.max(outline.last);
     remove_others(copy, outline.note.meta.map(|(number, ..)| number), false);
@@ -289,11 +306,12 @@ fn is_empty(copy: &StoredShard) -> bool {
     std::fs::read_dir(copy.files.dir()).is_ok_and(|mut entries| entries.next().is_none())
 }
 
-/// Removes files that no record and no value names.
+/// Removes unreferenced files, and all checkpoints except `number`. Unless `all` is set, keeps
+/// files that unapplied records created.
 pub(super) fn remove_others(copy: &StoredShard, number: Option<u64>, all: bool) {
     let (values, bounds, stages) = copy.values.files();
     let rows = copy.values.rows.files();
-    // What later records began is made again, or used.
+    // Replay recreates or reuses the files of later records.
     let applied = if all { u64::MAX } else { copy.values.applied };
     let needed = |file: &FileId| match file {
         FileId::Value(seq) => *seq > applied || values.contains(seq),
@@ -307,7 +325,7 @@ pub(super) fn remove_others(copy: &StoredShard, number: Option<u64>, all: bool) 
     remove_metas(copy, number);
 }
 
-/// Removes checkpoints of other numbers.
+/// Removes all checkpoint files except `number`.
 pub(super) fn remove_metas(copy: &StoredShard, number: Option<u64>) {
     for entry in std::fs::read_dir(copy.files.dir()).into_iter().flatten().flatten() {
         let name = entry.file_name();

@@ -1,4 +1,4 @@
-//! Decides operations, and reads values.
+//! Decisions on operations, and reads of values.
 
 use bytes::{Bytes, BytesMut};
 
@@ -18,12 +18,12 @@ use crate::wire::state::{
     PulledBytes, ValueVersion, WriteId, chunk_hash,
 };
 
-/// Most elements of which bounds are read at once.
+/// The most element bounds read at once.
 const MAX_BOUNDS: u64 = 4_096;
 
 impl ShardStore {
-    /// Decides an operation on a value of this shard; see
-    /// [`Values::decide`](crate::state::values::ShardValues::decide).
+    /// Decides an operation; see
+    /// [`ShardValues::decide`](crate::state::values::ShardValues::decide).
     pub fn decide(
         &self,
         shard: ShardId,
@@ -34,7 +34,7 @@ impl ShardStore {
         Ok(self.usable(shard)?.values.decide(ask, body, next))
     }
 
-    /// Notes a record that is being logged, so that the next decision knows of it.
+    /// Tracks a record that is being logged, so that later decisions take it into account.
     pub fn note(&self, shard: ShardId, record: &ShardRecord) -> Result<(), StoreError> {
         if record.body.is_empty() {
             return Ok(());
@@ -45,7 +45,8 @@ impl ShardStore {
         Ok(())
     }
 
-    /// Whether a write is logged, or its answer is kept: then a repeat has that answer.
+    /// Whether a write is already logged or its outcome is stored, so that a request with this id
+    /// is a retry.
     pub fn knows(&self, shard: ShardId, id: &WriteId) -> bool {
         self.usable(shard).is_ok_and(|copy| {
             copy.values.pending_write(id.session, id.number).is_some()
@@ -53,14 +54,15 @@ impl ShardStore {
         })
     }
 
-    /// Forgets all that was noted and is not applied: the node has lost the shard, or begins to
-    /// serve it.
+    /// Stops tracking unapplied records. Call this when the node becomes or ceases to be the
+    /// primary.
     pub fn forget_head(&self, shard: ShardId) -> Result<(), StoreError> {
         self.usable(shard)?.values.forget_head();
         Ok(())
     }
 
-    /// The record that gives up staged bytes, if any are too old or of sessions that are over.
+    /// Builds a garbage collection record, if one is due. It discards abandoned staged data, or
+    /// else the write outcomes of ended sessions.
     pub fn overdue(
         &self,
         shard: ShardId,
@@ -71,7 +73,7 @@ impl ShardStore {
         Ok(copy.values.overdue(now, is_over).or_else(|| copy.values.forget(is_over)))
     }
 
-    /// The record of a change of rows, if `change` finds that one is due.
+    /// Builds the record for the row change that `change` returns, if any.
     pub fn row_change(
         &self,
         shard: ShardId,
@@ -81,7 +83,7 @@ impl ShardStore {
         Ok(change.map(|change| ShardChangeRecord::Rows(Box::new(change)).encode(&[])))
     }
 
-    /// Reads bytes of an accepted call, but for the first.
+    /// Reads fragments of a durable call, omitting the first `skip` bytes.
     pub fn read_rows(
         &self,
         shard: ShardId,
@@ -100,7 +102,7 @@ impl ShardStore {
         Ok(bytes)
     }
 
-    /// Rows of accepted calls that nobody answers for.
+    /// The rows of durable calls that need a coordinator.
     pub fn deserted(
         &self,
         shard: ShardId,
@@ -111,22 +113,22 @@ impl ShardStore {
         Ok(self.usable(shard)?.values.rows.deserted(now_ms, is_over, most))
     }
 
-    /// Rows of accepted calls, the newest first.
+    /// Lists the rows of durable calls, newest first.
     pub fn list_rows(&self, shard: ShardId, list: &ListRows) -> Result<Vec<CallRow>, StoreError> {
         Ok(self.usable(shard)?.values.rows.list(list))
     }
 
-    /// Values of a shard, in order of their names.
+    /// Lists a shard's values in key order.
     pub fn list(&self, shard: ShardId, list: &ListValues) -> Result<Vec<ListedValue>, StoreError> {
         Ok(self.usable(shard)?.values.list(list))
     }
 
-    /// What a user's values in this shard count for, and what is staged, in bytes.
+    /// A user's stored bytes and staged bytes in a shard.
     pub fn usage(&self, shard: ShardId, user: &str) -> Result<(u64, u64), StoreError> {
         Ok(self.shard(shard)?.lock().values.usage(user))
     }
 
-    /// Reads what was planned.
+    /// Performs a planned read.
     pub fn read(
         &self,
         shard: ShardId,
@@ -173,7 +175,8 @@ impl ShardStore {
         Ok(bytes.freeze())
     }
 
-    /// Reads neighbours in one file at once; false if that cannot be done, or did not work.
+    /// Reads consecutive chunks of one file with one call. Returns false if the caller must read
+    /// them individually.
     fn read_run(
         &self,
         shard: ShardId,
@@ -186,7 +189,8 @@ impl ShardStore {
         Ok(read_at(reader.as_deref(), first * CHUNK, into).is_ok())
     }
 
-    /// Reads one chunk; if it changed since that was planned, what was kept of it.
+    /// Reads and verifies one chunk. If it was overwritten after the read was planned, reads the
+    /// retained contents.
     fn chunk(
         &self,
         shard: ShardId,
@@ -215,7 +219,7 @@ impl ShardStore {
                 return Ok(());
             }
         }
-        // It may have been replaced while it was read; nothing is while the shard is held.
+        // The chunk may have been overwritten during the read. Retry with the shard locked.
         let copy = self.usable(shard)?;
         let value = copy.values.value_at(key, version).ok_or(ReadTrouble::Again)?;
         let source =
@@ -241,7 +245,7 @@ impl ShardStore {
         }
     }
 
-    /// Reads one chunk; false if it is not kept any more.
+    /// Reads one chunk. Returns false if that version of it is no longer available.
     pub(super) fn read_chunk(
         &self,
         shard: ShardId,
@@ -270,7 +274,7 @@ impl ShardStore {
             let found = self.bounds(shard, plan, of.file, at, 1)?;
             found.into_iter().next().ok_or(ReadTrouble::Again)
         };
-        // Those behind the version are not there yet.
+        // Exclude elements that were appended after this version.
         let count = first(0, (*most).min(of.count), |at| Ok(one(at)?.seq > plan.version.seq))?;
         let len = if count == 0 { 0 } else { one(count - 1)?.end };
         let mut at = first(0, count, |at| Ok(one(at)?.end > *off))?;
@@ -306,7 +310,7 @@ impl ShardStore {
         Ok((PulledBytes { version: plan.version, len, extents, done }, bytes.freeze()))
     }
 
-    /// The bounds of some elements.
+    /// Reads `count` element bounds, starting at index `at`.
     fn bounds(
         &self,
         shard: ShardId,
@@ -325,7 +329,8 @@ impl ShardStore {
         }
     }
 
-    /// Why there are no bounds where they should be: they were forgotten meanwhile, or damaged.
+    /// Classifies invalid bounds: either the elements were cleared concurrently, or the file is
+    /// corrupt.
     fn no_bounds(
         &self,
         shard: ShardId,
@@ -335,14 +340,12 @@ impl ShardStore {
         let copy = self.usable(shard)?;
         let value = copy.values.keys.get(key).and_then(|entry| entry.value.as_ref());
         Ok(match value {
-            Some(value) if value.elements.file == file => {
-                damaged(key, "the bounds of its elements").into()
-            }
+            Some(value) if value.elements.file == file => damaged(key, "the element bounds").into(),
             _ => ReadTrouble::Again,
         })
     }
 
-    /// Adds the bytes of a range, as far as they fit one piece.
+    /// Appends as much of a range to `bytes` as fits in one response.
     fn range(
         &self,
         shard: ShardId,
@@ -366,14 +369,15 @@ impl ShardStore {
             self.chunk(shard, &plan.key, plan.version, (chunk, source), &mut whole)?;
             let stop = end.min((chunk + 1) * CHUNK);
             let (from, to) = ((off % CHUNK) as usize, (stop - chunk * CHUNK) as usize);
-            bytes.extend_from_slice(whole.get(from..to).unwrap_or_default());
+            bytes.extend_from_slice(&whole[from..to]);
             off = stop;
         }
         Ok(())
     }
 }
 
-/// How many of the first chunks are neighbours in one file; one, if the first is in none.
+/// The number of leading chunks that are consecutive in one file, or 1 if the first is not in a
+/// file.
 fn neighbours(chunks: &[(u64, ChunkSource)]) -> usize {
     let Some(&(first, ChunkSource::File(file, _))) = chunks.first() else { return 1 };
     let follows = |(at, (chunk, source)): (u64, &(u64, ChunkSource))| {
@@ -382,14 +386,14 @@ fn neighbours(chunks: &[(u64, ChunkSource)]) -> usize {
     (0..).zip(chunks).take_while(|pair| follows(*pair)).count()
 }
 
-/// The first number from `low` on and below `high` of which something is so, as it is of all behind
-/// it; else `high`.
+/// Binary search for the first index in `low..high` at which a monotonic predicate holds. Returns
+/// `high` if there is none.
 fn first(
     mut low: u64,
     mut high: u64,
     is_so: impl Fn(u64) -> Result<bool, ReadTrouble>,
 ) -> Result<u64, ReadTrouble> {
-    // Mostly it is so of none.
+    // Fast path: usually it holds for none.
     if high > low && !is_so(high - 1)? {
         return Ok(high);
     }
@@ -404,8 +408,8 @@ fn first(
     Ok(low)
 }
 
-/// Why something was not read.
 enum ReadTrouble {
+    /// The version is no longer available, so the reader must restart.
     Again,
     Fault(ApplyFault),
     Store(StoreError),

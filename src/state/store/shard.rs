@@ -1,4 +1,4 @@
-//! One copy: the outline of its log, and its values.
+//! The in-memory state of one stored replica: its log and its values.
 
 use std::collections::VecDeque;
 
@@ -9,55 +9,53 @@ use super::log::{RecordPoint, ShardNote, ShardRecord};
 use crate::state::values::{ApplyFault, ShardValues, StoredValue};
 use crate::wire::shards::{ShardId, StateKey};
 
-/// Most bytes of records that are kept in memory until they are applied: more than can be under way to a copy
-/// and wait for their commit, as the others are read from the disk.
+/// The most bytes of unapplied records to cache. This exceeds what can be in flight to a follower
+/// awaiting commit. Evicted records are read from disk.
 const MAX_TAIL: usize = 8 << 20;
 
-/// How long a list of chunks is kept for the copy that asks for it, in milliseconds.
+/// How long a chunk list is kept for an importer that fetches it in parts.
 pub const EXPORT_MS: u64 = 30_000;
 
-/// What was found of a shard on the disk.
+/// The state of a shard on disk.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OpenedShard {
-    /// The log begins behind this record.
+    /// The last compacted record. The log starts after it.
     pub before: RecordPoint,
-    /// Where each term in the log begins, in order.
+    /// The first record of each epoch in the log.
     pub starts: Vec<RecordPoint>,
-    /// The last record in the log; `before`'s when it is empty.
+    /// The last record in the log, or the base if the log is empty.
     pub last: u64,
-    /// The values hold the records up to here.
+    /// The last record that the values reflect.
     pub applied: u64,
-    /// The values are not whole: damaged, or an import was not finished.
+    /// Whether the values are incomplete, because of corruption or an unfinished import.
     pub blank: bool,
-    /// Nothing was there.
+    /// Whether the disk has no trace of the shard.
     pub is_new: bool,
-    /// What was found to be damaged.
+    /// A description of the corruption, if any.
     pub damage: Option<String>,
 }
 
-/// The log of a shard, without the records that are applied.
+/// The bounds of a shard's log, and a cache of its unapplied records.
 #[derive(Debug, Default)]
 pub struct ShardOutline {
-    /// As in the engine.
+    /// As last committed to the engine.
     pub note: ShardNote,
-    /// The last record.
     pub last: u64,
-    /// The last records, if they are not too many.
+    /// The most recent unapplied records.
     pub tail: VecDeque<ShardRecord>,
-    /// Bytes of those.
     pub tail_bytes: usize,
-    /// What the log need not keep for others.
+    /// No other replica needs the records up to this one.
     pub free: u64,
-    /// The disk knew nothing of it.
+    /// Whether the disk has no trace of the shard.
     pub is_new: bool,
-    /// How often the copy was started again: results from before do not apply to it.
+    /// Incremented when the replica is reset, to invalidate a checkpoint in progress.
     pub life: u64,
 }
 
 impl ShardOutline {
-    /// Notes records that are appended.
     pub fn push(&mut self, records: &[ShardRecord]) {
         for record in records {
+            debug_assert_eq!(record.seq, self.last + 1, "an append left a gap in the log");
             self.last = record.seq;
             self.tail_bytes += record.body.len();
             self.tail.push_back(record.clone());
@@ -69,13 +67,13 @@ impl ShardOutline {
         }
     }
 
-    /// Forgets records that are applied or cut off.
+    /// Evicts the cached records that `keep` rejects.
     pub fn drop_tail(&mut self, keep: impl Fn(u64) -> bool) {
         self.tail.retain(|record| keep(record.seq));
         self.tail_bytes = self.tail.iter().map(|record| record.body.len()).sum();
     }
 
-    /// The records from this one on, if they are in memory.
+    /// The records `seq..=through`, if the first is cached.
     pub fn from(&self, seq: u64, through: u64) -> Option<Vec<ShardRecord>> {
         let first = self.tail.front()?.seq;
         let skip = usize::try_from(seq.checked_sub(first)?).ok()?;
@@ -84,7 +82,6 @@ impl ShardOutline {
         (!records.is_empty()).then_some(records)
     }
 
-    /// The term of a record.
     pub fn term(&self, seq: u64) -> u64 {
         let starts = self.note.starts.iter().rev();
         starts
@@ -94,29 +91,24 @@ impl ShardOutline {
     }
 }
 
-/// The values of a shard, and their files.
 #[derive(Debug)]
 pub struct StoredShard {
-    /// Without their bytes.
     pub values: ShardValues,
-    /// Their bytes.
     pub files: ShardFiles,
-    /// Why the copy cannot be used any more, if so.
+    /// The failure that makes the replica unusable, if any.
     pub damage: Option<String>,
-    /// How long the last whole checkpoint was.
+    /// The size of the last full checkpoint.
     pub whole: u64,
-    /// Whether the log may not mention the last checkpoint. Then the next one is complete.
+    /// Set if the log may not have committed the last checkpoint.
     pub unnoted: bool,
-    /// The record that is applied in part.
+    /// The partially applied record.
     pub long: Option<ShardRecord>,
-    /// How the copy is being made whole.
     pub import: Option<StoreImport>,
-    /// Values whose chunks are being listed for another copy, and until when.
+    /// Values whose chunks are being listed for an importer, each with an expiry time.
     pub exports: Vec<(StateKey, StoredValue, u64)>,
 }
 
 impl StoredShard {
-    /// With nothing in it.
     pub fn new(files: ShardFiles) -> Self {
         Self {
             values: ShardValues::default(),
@@ -130,7 +122,7 @@ impl StoredShard {
         }
     }
 
-    /// Forgets the values, who reads them, and what was to be written of them.
+    /// Clears all in-memory state, including snapshots and buffered writes.
     pub fn forget(&mut self) {
         self.values.snapshots.clear();
         self.files.kept().free(&mut self.values.snapshots.freed);
@@ -141,7 +133,8 @@ impl StoredShard {
         self.exports.clear();
     }
 
-    /// Something went wrong with it: if it was more than a want of room, it cannot be used.
+    /// Marks the replica as damaged, unless the fault is only a full disk. Returns the error to
+    /// report.
     pub fn failed(&mut self, shard: ShardId, fault: &ApplyFault) -> StoreError {
         if *fault != ApplyFault::Full {
             self.damage = Some(fault.to_string());

@@ -1,4 +1,4 @@
-//! Writes, reads and applies the logs of shards.
+//! Writing, reading and applying the logs of shards.
 
 use super::log::{LogStep, ShardNote, ShardRecord};
 use super::shard::ShardOutline;
@@ -6,29 +6,27 @@ use super::{ShardStore, StoreError};
 use crate::state::values::{AppliedRecord, ApplyFault, ApplyProgress};
 use crate::wire::shards::ShardId;
 
-/// A change of the log of one shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LogWrite {
-    /// Appends behind the last record.
     Append(ShardId, Vec<ShardRecord>),
-    /// Removes what is behind this record.
+    /// Removes all records after this one.
     Truncate(ShardId, u64),
 }
 
-/// What came of one turn.
+/// The result of one [`ShardStore::apply_batch`].
 #[derive(Debug, Default)]
 pub struct ApplyTurn {
-    /// Records that are applied now.
+    /// The records that this batch completed.
     pub applied: Vec<(u64, AppliedRecord)>,
-    /// Those up to here are.
+    /// All records up to this one are applied, except `partial`.
     pub reached: u64,
-    /// But for this one, of which some is.
+    /// The partially applied record, if any.
     pub part: Option<u64>,
 }
 
-/// Bytes of records that are applied in one turn: other shards wait meanwhile.
+/// The bytes applied in one batch. Other shards wait during a batch.
 const APPLY_SLICE: usize = 1 << 20;
-/// What a record counts for beside its bytes.
+/// The fixed cost of applying a record, in equivalent bytes.
 const RECORD_COST: usize = 512;
 
 impl LogWrite {
@@ -40,8 +38,8 @@ impl LogWrite {
 }
 
 impl ShardStore {
-    /// Makes changes of the logs of many shards, in this order, and all of them durable: by one
-    /// fsync, unless a shard is named twice.
+    /// Performs the writes in order and makes them durable. This takes one fsync, unless a shard
+    /// appears twice.
     pub fn write(&self, writes: &[LogWrite]) -> Result<(), StoreError> {
         let records = || {
             writes.iter().flat_map(|write| match write {
@@ -50,15 +48,16 @@ impl ShardStore {
             })
         };
         let bytes: usize = records().map(|record| record.body.len() + 64).sum();
-        // Records without bytes are always accepted: with such a record an owner begins, and
-        // without it the shard could not even be read.
+        // Empty records are always accepted. A primary starts its epoch with one, and could not
+        // even serve reads without it.
         if records().any(|record| !record.body.is_empty()) && !self.has_log_space(bytes as u64) {
             return Err(StoreError::Full);
         }
-        // Once in the log, and once more when they are applied.
+        // The data is written twice: to the log, and to the value files.
         self.spend(2 * bytes as u64);
         let mut at = 0;
-        // A shard that is written twice needs its note twice: such are committed one by one.
+        // A second write to a shard depends on the metadata of the first, so it starts a new
+        // commit.
         while let Some(first) = writes.get(at) {
             let mut end = at + 1;
             let mut seen = vec![first.shard()];
@@ -66,12 +65,13 @@ impl ShardStore {
                 seen.push(next.shard());
                 end += 1;
             }
-            self.write_some(writes.get(at..end).unwrap_or_default())?;
+            self.write_some(&writes[at..end])?;
             at = end;
         }
         Ok(())
     }
 
+    /// Commits writes to distinct shards with one fsync.
     fn write_some(&self, writes: &[LogWrite]) -> Result<(), StoreError> {
         let _writer = self.writer.lock();
         let mut notes: Vec<Option<ShardNote>> = Vec::with_capacity(writes.len());
@@ -106,8 +106,8 @@ impl ShardStore {
         Ok(())
     }
 
-    /// Reads from the log: at most so many bytes, but at least one record; none if `from` is not
-    /// there.
+    /// Reads up to `bytes` bytes of the log, but at least one record. Returns nothing if the log
+    /// does not contain `from`.
     pub fn log_read(
         &self,
         shard: ShardId,
@@ -138,7 +138,7 @@ impl ShardStore {
         })
     }
 
-    /// Applies records up to this one: they are committed. Tells what came of each.
+    /// Applies the committed records up to `through`, and returns their results.
     pub fn apply(
         &self,
         shard: ShardId,
@@ -155,7 +155,7 @@ impl ShardStore {
         }
     }
 
-    /// The same, but only as much as takes some milliseconds.
+    /// Like [`Self::apply`], but stops after a few milliseconds of work.
     pub fn apply_some(
         &self,
         shard: ShardId,
@@ -164,13 +164,14 @@ impl ShardStore {
     ) -> Result<ApplyTurn, StoreError> {
         let mut turn = ApplyTurn::default();
         let mut done = 0;
-        // Not in the condition: the shard would be held all the while.
+        // A separate statement, so that the shard's lock is released before the block below.
         let long = self.usable(shard)?.long.clone();
         if let Some(record) = long {
-            // What is staged is not beside the record that names it.
+            // The record's own size does not include the staged fragment that it writes.
             done = APPLY_SLICE / 2;
             if let RecordProgress::Done = self.apply_one(shard, &record, now, &mut turn)? {
-                // Readers that need all of a value are served before the next such push begins.
+                // End the batch, so that blocked readers are served before the next large push
+                // starts.
                 done = APPLY_SLICE;
             }
         }
@@ -195,6 +196,11 @@ impl ShardStore {
         let applied = {
             let copy = self.usable(shard)?;
             (turn.reached, turn.part) = (copy.values.reached(), copy.values.partial());
+            debug_assert_eq!(
+                copy.long.as_ref().map(|record| record.seq),
+                turn.part,
+                "the store and the values disagree on the partially applied record"
+            );
             copy.values.applied
         };
         self.outline(shard)?.lock().drop_tail(|seq| seq > applied);
@@ -212,7 +218,8 @@ impl ShardStore {
             (outline.from(from, through), outline.last)
         };
         if through > last {
-            let why = format!("{shard} has no record {through}, only up to {last}");
+            let why =
+                format!("cannot apply record {through} of {shard}: the log ends at record {last}");
             return Err(StoreError::Misuse(why));
         }
         match records {
@@ -253,14 +260,13 @@ impl ShardStore {
     }
 }
 
-/// How far a record came.
 enum RecordProgress {
     Done,
     Part,
     Waits,
 }
 
-/// The note after a change, if it is another.
+/// Validates a write, and returns the new log metadata if the write changes it.
 fn changed(outline: &ShardOutline, write: &LogWrite) -> Result<Option<ShardNote>, StoreError> {
     let mut note = outline.note.clone();
     let misuse = |why: String| Err(StoreError::Misuse(why));
@@ -272,7 +278,8 @@ fn changed(outline: &ShardOutline, write: &LogWrite) -> Result<Option<ShardNote>
                 if record.seq != last + 1 || record.term < term {
                     let found = (record.term, record.seq);
                     return misuse(format!(
-                        "{shard}: {found:?} does not follow {:?}",
+                        "cannot append record {found:?} to the log of {shard} after record \
+                         {:?}",
                         (term, last)
                     ));
                 }
@@ -284,7 +291,9 @@ fn changed(outline: &ShardOutline, write: &LogWrite) -> Result<Option<ShardNote>
         }
         LogWrite::Truncate(shard, after) => {
             if *after < note.before.1 {
-                return misuse(format!("{shard}: record {after} is compacted"));
+                return misuse(format!(
+                    "cannot truncate the log of {shard} to record {after}, which is compacted"
+                ));
             }
             if *after < outline.last {
                 note.end = Some(*after);

@@ -1,32 +1,30 @@
-//! Holds back short writes to the files of a shard, to write many with one call: appends and their
-//! bounds mostly follow one another. The log has them until a checkpoint, which first writes all
-//! that is held back.
+//! A write-back buffer that coalesces small writes to a shard's files. Appends and their bounds are
+//! mostly sequential, so many need only one system call. The log keeps buffered data durable until
+//! a checkpoint, which flushes the buffer first.
 
 use std::collections::HashMap;
 
 use crate::state::values::{ApplyFault, FileId};
 use crate::wire::state::CHUNK;
 
-/// Longest write that is held back.
+/// Larger writes bypass the buffer.
 const SHORT: usize = CHUNK as usize;
-/// Bytes that are held back of one file.
+/// A file's buffer is written out when it exceeds this size.
 const MAX_BYTES: usize = 8 << 10;
-/// What stays when the rest is written: the end is what the next one needs.
+/// The bytes kept after that, because the next append reads the last chunk.
 const STAYS: usize = CHUNK as usize;
-/// Files of which something is held back.
+/// The most files with buffered data.
 const MAX_FILES: usize = 32;
 
-/// Writes bytes to a file, from an offset on.
+/// Writes bytes to a file at an offset.
 type FilePut<'a> = &'a dyn Fn(FileId, u64, &[u8]) -> Result<(), ApplyFault>;
 
-/// Bytes of one file, from an offset on.
+/// A contiguous buffered range of one file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct HeldRun {
-    /// Where they belong.
     off: u64,
-    /// What they are.
     bytes: Vec<u8>,
-    /// So many of the first are in the file already.
+    /// The number of leading bytes that are already in the file.
     clean: usize,
 }
 
@@ -35,7 +33,7 @@ impl HeldRun {
         self.off + self.bytes.len() as u64
     }
 
-    /// Takes a write that begins within, or right behind; false if it does not.
+    /// Merges a write that starts inside the run or at its end. Returns false for any other.
     fn join(&mut self, off: u64, bytes: &[u8]) -> bool {
         if off < self.off || off > self.end() {
             return false;
@@ -44,16 +42,14 @@ impl HeldRun {
         self.clean = self.clean.min(at);
         let within = bytes.len().min(self.bytes.len() - at);
         let (inside, behind) = bytes.split_at(within);
-        if let Some(place) = self.bytes.get_mut(at..at + within) {
-            place.copy_from_slice(inside);
-        }
+        self.bytes[at..at + within].copy_from_slice(inside);
         self.bytes.extend_from_slice(behind);
         true
     }
 
-    /// Writes what the file does not have.
+    /// Writes the dirty bytes to the file.
     fn put(&mut self, file: FileId, put: FilePut<'_>) -> Result<(), ApplyFault> {
-        let new = self.bytes.get(self.clean..).unwrap_or_default();
+        let new = &self.bytes[self.clean..];
         if !new.is_empty() {
             put(file, self.off + self.clean as u64, new)?;
         }
@@ -61,7 +57,7 @@ impl HeldRun {
         Ok(())
     }
 
-    /// All of it was written; its end may be needed soon.
+    /// Drops all but the tail of a run that has been written out.
     fn keep_end(&mut self) {
         let gone = self.bytes.len().saturating_sub(STAYS);
         self.bytes.drain(..gone);
@@ -70,14 +66,13 @@ impl HeldRun {
     }
 }
 
-/// What is held back, of all files of a shard.
 #[derive(Debug, Default)]
 pub struct WriteBackBuffer {
     runs: HashMap<FileId, HeldRun>,
 }
 
 impl WriteBackBuffer {
-    /// Holds a write back if it is short. `put` writes what is to be written now.
+    /// Buffers a small write. Calls `put` for data that must be written now.
     pub fn write(
         &mut self,
         file: FileId,
@@ -101,7 +96,7 @@ impl WriteBackBuffer {
         self.begin(file, HeldRun { off, bytes: bytes.to_vec(), clean: 0 }, put)
     }
 
-    /// Remembers a chunk that was read from a file: mostly it is written next.
+    /// Caches a chunk that was just read, because it is usually written next.
     pub fn remember(
         &mut self,
         file: FileId,
@@ -124,7 +119,7 @@ impl WriteBackBuffer {
         Ok(())
     }
 
-    /// Writes what is held back of a file. What could not be written is still held back.
+    /// Writes out and drops a file's buffer. On failure, the data stays buffered.
     pub fn flush(&mut self, file: FileId, put: FilePut<'_>) -> Result<(), ApplyFault> {
         let Some(run) = self.runs.get_mut(&file) else { return Ok(()) };
         run.put(file, put)?;
@@ -132,28 +127,27 @@ impl WriteBackBuffer {
         Ok(())
     }
 
-    /// Forgets what is held back of a file.
+    /// Drops a file's buffer without writing it.
     pub fn forget(&mut self, file: FileId) {
         self.runs.remove(&file);
     }
 
-    /// Files of which something is held back.
+    /// The files that have buffered data.
     pub fn files(&self) -> Vec<FileId> {
         self.runs.keys().copied().collect()
     }
 
-    /// Nothing is.
     pub fn clear(&mut self) {
         self.runs.clear();
     }
 
-    /// Whether a range is held back as a whole.
+    /// Whether the whole range is buffered.
     pub fn covers(&self, file: FileId, off: u64, len: usize) -> bool {
         let run = self.runs.get(&file);
         run.is_some_and(|run| run.off <= off && off + len as u64 <= run.end())
     }
 
-    /// Puts what is held back over what was read from the file.
+    /// Overlays the buffered data on bytes that were read from the file.
     pub fn lay_over(&self, file: FileId, off: u64, into: &mut [u8]) {
         let Some(run) = self.runs.get(&file) else { return };
         let (start, end) = (run.off.max(off), run.end().min(off + into.len() as u64));
@@ -162,9 +156,7 @@ impl WriteBackBuffer {
         }
         let from = (start - run.off) as usize..(end - run.off) as usize;
         let to = (start - off) as usize..(end - off) as usize;
-        if let (Some(bytes), Some(place)) = (run.bytes.get(from), into.get_mut(to)) {
-            place.copy_from_slice(bytes);
-        }
+        into[to].copy_from_slice(&run.bytes[from]);
     }
 }
 
@@ -215,8 +207,7 @@ mod tests {
         let mut behind = WriteBackBuffer::default();
         let put = |_, _, _: &[u8]| Ok(());
         for at in (0..100_000_u64).step_by(100) {
-            // As a record is applied: chunk by chunk, and those that it is the first in are written
-            // whole.
+            // Write as `apply` does: chunk by chunk, and the whole chunk if it is new.
             let (end, bound) = (at + 100, (at / CHUNK + 1) * CHUNK);
             if at % CHUNK > 0 {
                 assert!(behind.covers(FILE, bound - CHUNK, SHORT), "at {at}");

@@ -13,86 +13,80 @@ use crate::wire::shards::StateKey;
 use crate::wire::state::{ByteExtent, MAX_EXTENTS, ValueVersion, WriteId, WriteOutcome};
 use xxhash_rust::xxh3::xxh3_128;
 
-/// A file of a shard: what it is for, and the record that began it.
+/// Identifies a file of a shard by its kind and by the record that created it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum FileId {
-    /// The bytes of a value.
     Value(u64),
-    /// The bounds of elements.
+    /// The [`ElementBound`]s of a value.
     Bounds(u64),
-    /// Bytes held back for a push, where they belong in the value.
+    /// Staged fragments, at their offsets in the value.
     Stage(u64),
-    /// Bytes held back for a push, one behind the other.
+    /// Staged fragments, stored consecutively.
     Packed(u64),
-    /// Bytes of accepted calls.
+    /// The payloads of durable calls.
     Rows(u64),
 }
 
-/// Why a record could not be applied, or something not be read.
+/// A failure to apply a record or to read stored data.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyFault {
-    /// The disk refused.
     #[error("{0}")]
     Io(String),
-    /// The disk is full.
     #[error("the disk is full")]
     Full,
-    /// The bytes are not what was written, or do not fit together.
+    /// The data is corrupt or inconsistent.
     #[error("{0}")]
     Damaged(String),
 }
 
-/// The files of a shard.
 pub trait ShardFileSystem {
-    /// Reads; what is behind the end of a file, or in none, is zeros.
+    /// Fills `into`. A missing file, or a range past its end, reads as zeros.
     fn read(&self, file: FileId, off: u64, into: &mut [u8]) -> Result<(), ApplyFault>;
-    /// Writes; makes the file if there is none.
+    /// Creates the file if it does not exist.
     fn write(&self, file: FileId, off: u64, bytes: &[u8]) -> Result<(), ApplyFault>;
-    /// Cuts a file off, if there is one.
+    /// Does nothing if the file does not exist or is already shorter.
     fn cut(&self, file: FileId, len: u64) -> Result<(), ApplyFault>;
-    /// Gives a file another name; it loses its own when it is doomed. False where that cannot be.
+    /// Adds a second name for a file. Returns false if hard links are unavailable.
     fn adopt(&mut self, file: FileId, name: FileId) -> Result<bool, ApplyFault>;
-    /// Whether two names are of one file.
+    /// Whether both names refer to the same inode.
     fn same(&self, one: FileId, other: FileId) -> bool;
-    /// Nobody needs the file once this state is durable.
+    /// Removes the file once the next checkpoint is durable.
     fn doom(&mut self, file: FileId);
-    /// Keeps bytes until they are freed; says where. `None` when there is no room.
+    /// Saves an overwritten chunk for readers, and returns its slot. Returns `None` if there is no
+    /// capacity.
     fn keep(&self, bytes: &[u8]) -> Option<u64>;
 }
 
-/// The result of a record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppliedRecord {
-    /// The write, and its answer.
+    /// The write's id and outcome, if the record is a write.
     pub written: Option<(WriteId, WriteOutcome)>,
 }
 
-/// How far a record came.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ApplyProgress {
-    /// It is applied.
     Done(AppliedRecord),
-    /// It is long and was applied in part: to be called again with the same record.
+    /// One fragment of a large push was applied. Call again with the same record.
     Part,
-    /// It must wait for the one that is applied in part.
+    /// The record must wait for the partially applied one.
     Waits,
 }
 
-/// One element in the file of bounds.
+/// The encoded size of an [`ElementBound`].
 pub const BOUND: u64 = 32;
 
-/// One element: where it lies, where it ends among all, and the record.
+/// The position of one appended element.
 pub struct ElementBound {
-    /// Its place in the value.
+    /// Its offset in the value.
     pub off: u64,
-    /// The bytes of it and those before.
+    /// The total length of this element and all earlier ones.
     pub end: u64,
     /// The record that appended it.
     pub seq: u64,
 }
 
 impl ElementBound {
-    /// As in the file.
+    /// Encodes the bound with a checksum.
     pub fn encode(&self) -> [u8; BOUND as usize] {
         let mut bytes = [0; BOUND as usize];
         let words = [self.off, self.end, self.seq];
@@ -104,7 +98,7 @@ impl ElementBound {
         bytes
     }
 
-    /// From the file; `None` if it is damaged.
+    /// Returns `None` if the length or the checksum is wrong.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (words, _) = bytes.as_chunks::<8>();
         let [off, end, seq, hash] = words else { return None };
@@ -114,40 +108,35 @@ impl ElementBound {
     }
 }
 
-/// The record that is being applied.
 pub(super) struct ValueRecord<'a> {
-    /// Its number.
     pub seq: u64,
-    /// Names the write.
     id: WriteId,
-    /// It need not fit what is there.
+    /// Whether the files may already reflect this record or later ones, so that mismatches are
+    /// expected.
     pub lenient: bool,
-    /// Of which value.
     pub key: &'a StateKey,
-    /// Of that value from then on.
+    /// The value's version after the write.
     version: ValueVersion,
-    /// What it does.
     does: &'a WriteEffect,
-    /// The bytes beside it.
+    /// The payload.
     bytes: &'a Bytes,
-    /// What it names of what is staged.
+    /// The staged data that the record refers to.
     staged: Option<StageId>,
-    /// The time.
     now: u64,
 }
 
 impl ShardValues {
-    /// The record that is applied in part.
+    /// The sequence number of the partially applied record, if any.
     pub fn partial(&self) -> Option<u64> {
         self.partial.as_ref().map(|partial| partial.seq)
     }
 
-    /// All records up to this one are applied, but for the one that is applied in part.
+    /// All records up to this one are applied, except a partially applied one.
     pub fn reached(&self) -> u64 {
         self.partial.as_ref().map_or(self.applied, |partial| partial.seq + partial.ahead.0)
     }
 
-    /// Applies a committed record, if it was not applied before. An empty body does nothing.
+    /// Applies a committed record, unless it was applied before. An empty body is a no-op.
     pub fn apply(
         &mut self,
         term: u64,
@@ -162,7 +151,8 @@ impl ShardValues {
             return Ok(ApplyProgress::Done(AppliedRecord { written: None }));
         }
         if seq != self.reached() + 1 && !goes_on {
-            let why = format!("record {seq} comes after record {}", self.reached());
+            let why =
+                format!("cannot apply record {seq}: the last applied record is {}", self.reached());
             return Err(ApplyFault::Damaged(why));
         }
         let ahead = self.partial.as_ref().map_or((0, 0), |partial| partial.ahead);
@@ -277,7 +267,7 @@ impl ShardValues {
         let bytes = record.bytes;
         let there = self.staged.get(&id).map_or(0, StagedBytes::bytes);
         if there < at && !record.lenient {
-            return Err(inconsistent(record, "staged bytes are missing"));
+            return Err(inconsistent(record, "staged data is missing"));
         }
         if there < at {
             return Ok(());
@@ -330,15 +320,15 @@ impl ShardValues {
         let makes = version.seq == seq && version.is_first();
         let same = entry.value.as_ref().is_some_and(|v| v.version.generation == version.generation);
         if !makes && !same {
-            // It was deleted, or made again, before this copy was made.
+            // The value was deleted or recreated before this replica was imported.
             return if record.lenient {
                 Ok(Vec::new())
             } else {
-                Err(inconsistent(record, "no such value"))
+                Err(inconsistent(record, "the value does not exist"))
             };
         }
         if makes && entry.value.is_some() {
-            return Err(inconsistent(record, "there is a value already"));
+            return Err(inconsistent(record, "the value already exists"));
         }
         let fresh =
             matches!(does, WriteEffect::Create { .. } | WriteEffect::Clear | WriteEffect::Delete)
@@ -391,7 +381,7 @@ impl ShardValues {
         parts
     }
 
-    /// Begins to apply a push of staged bytes, or goes on.
+    /// Starts or resumes a push of staged data. Returns `None` for other writes.
     fn begin(
         &mut self,
         record: &ValueRecord<'_>,
@@ -402,8 +392,7 @@ impl ShardValues {
         if self.partial() == Some(record.seq) {
             return self.partial.take();
         }
-        // Until all of the push is applied, readers may ask this node for the value as it was
-        // before.
+        // Readers on the primary must see the old version until the whole push is applied.
         if let (Some(was), false) = (was, fresh)
             && self.pending_write(id.0, record.id.number).is_some()
         {
@@ -429,7 +418,8 @@ impl ShardValues {
         }
     }
 
-    /// Writes the bytes of a value; `None` when they are many and not all are written.
+    /// Writes a record's bytes, and returns the hashes of the partially written chunks. Returns
+    /// `None` if staged fragments remain.
     fn write_value(
         &mut self,
         record: &ValueRecord<'_>,
@@ -464,7 +454,7 @@ impl ShardValues {
         }
         parts.sort_unstable_by_key(|(chunk, _)| *chunk);
         parts.dedup_by_key(|(chunk, _)| *chunk);
-        // The answer must fit one message. The client fetches chunks whose hash is missing.
+        // The response must fit in one message. The client fetches chunks whose hash is omitted.
         parts.truncate(2 * MAX_EXTENTS);
         for (chunk, hash) in &mut parts {
             *hash = value.chunks.get(*chunk).map_or(0, |chunk| chunk.hash);
@@ -474,7 +464,7 @@ impl ShardValues {
 }
 
 impl PartialPush {
-    /// Whether a record behind this one cannot be applied before it is done.
+    /// Whether a later record must wait until this push is fully applied.
     fn holds_up(&self, change: &ShardChangeRecord) -> bool {
         match change {
             ShardChangeRecord::Write {
@@ -496,12 +486,12 @@ impl PartialPush {
 
 pub(super) fn inconsistent(record: &ValueRecord<'_>, why: &str) -> ApplyFault {
     ApplyFault::Damaged(format!(
-        "record {} does not fit the value {}: {why}",
+        "record {} is inconsistent with value {}: {why}",
         record.seq, record.key
     ))
 }
 
-/// Something of a value is not what was written.
+/// The error for a part of a value that fails its checksum.
 pub fn damaged(key: &StateKey, what: &str) -> ApplyFault {
-    ApplyFault::Damaged(format!("{what} of {key} is damaged"))
+    ApplyFault::Damaged(format!("checksum mismatch in {what} of value {key}"))
 }

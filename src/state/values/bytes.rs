@@ -1,4 +1,4 @@
-//! Writes the bytes of a record to the files of a value.
+//! Writes a record's payload to a value's file, and maintains the chunk hashes.
 
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -9,13 +9,13 @@ use super::staged::StagedBytes;
 use super::table::{PartialPush, ShardValues, StoredValue};
 use crate::wire::state::{ByteExtent, CHUNK, chunk_hash};
 
-/// Most chunks that are kept for readers when a value is cut off.
+/// The most chunks that a truncation retains for readers. Beyond this, readers must restart.
 const MAX_CUT: usize = 1 << 14;
 const LEN: usize = CHUNK as usize;
 
 impl ShardValues {
-    /// Writes the next piece of what was staged, or all of it where nothing need be copied; whether
-    /// that was the last.
+    /// Writes the next staged fragment, or all of them if their file can become the value's file.
+    /// Returns whether the push is complete.
     pub(super) fn push_staged(
         &mut self,
         record: &ValueRecord<'_>,
@@ -25,7 +25,7 @@ impl ShardValues {
     ) -> Result<bool, ApplyFault> {
         let file = FileId::Value(value.file);
         let Some(mut staged) = self.staged.remove(&begun.id) else {
-            return Err(inconsistent(record, "staged bytes are missing"));
+            return Err(inconsistent(record, "staged data is missing"));
         };
         let written = self.next_piece(record, value, (&mut staged, begun), (file, files));
         self.staged.insert(begun.id, staged);
@@ -49,11 +49,11 @@ impl ShardValues {
         let Some(piece) = staged.pieces().get(begun.pieces) else { return Ok(true) };
         let bytes = staged.read(piece, files)?;
         if xxh3_128(&bytes) != piece.hash {
-            // The file is that of the value already if it was given before a crash, and later
-            // records may have written there: they are done again.
+            // If the staging file became the value's file before a crash, later records may have
+            // modified it. They are replayed too.
             let given = record.lenient && files.same(FileId::Stage(staged.file), file);
             if !given {
-                return Err(damaged(record.key, "its staged bytes"));
+                return Err(damaged(record.key, "the staged data"));
             }
         }
         begun.parts.extend(self.extents(record, value, (&piece.extents, &bytes), files)?);
@@ -61,7 +61,8 @@ impl ShardValues {
         Ok(begun.pieces >= staged.pieces().len())
     }
 
-    /// Writes bytes, one extent after the other. Tells which chunks were written in part.
+    /// Writes `bytes` to the extents in order. Returns the partially written chunks with their
+    /// hashes.
     pub(super) fn extents(
         &mut self,
         record: &ValueRecord<'_>,
@@ -70,13 +71,14 @@ impl ShardValues {
         files: &mut dyn ShardFileSystem,
     ) -> Result<Vec<(u64, u128)>, ApplyFault> {
         let (mut rest, mut parts) = (bytes, Vec::new());
-        // Pieces within one chunk: there may be hundreds, and it is read and hashed once for all.
+        // Collect the writes to one chunk, which can be hundreds, so that it is read and hashed
+        // only once.
         let mut pieces: Vec<(u64, &[u8])> = Vec::new();
         for extent in extents {
             let len = usize::try_from(extent.len).unwrap_or(usize::MAX);
             let (mine, behind) = rest
                 .split_at_checked(len)
-                .ok_or_else(|| inconsistent(record, "it has too few bytes"))?;
+                .ok_or_else(|| inconsistent(record, "the payload is shorter than its extents"))?;
             rest = behind;
             let (mut off, mut left) = (extent.off, mine);
             while !left.is_empty() {
@@ -90,7 +92,7 @@ impl ShardValues {
                 left = next;
             }
             if mine.len() >= LEN {
-                // It is written at once, behind what was noted of its chunks.
+                // Write the extent with one call, after its chunks have been hashed and retained.
                 parts.extend(self.chunk(record, value, &pieces, files)?);
                 pieces.clear();
                 files.write(FileId::Value(value.file), extent.off, mine)?;
@@ -100,8 +102,8 @@ impl ShardValues {
         Ok(parts)
     }
 
-    /// Notes what a chunk will hold, and keeps what it held for readers. Writes it, unless it is
-    /// written whole. Tells its hash if it is not.
+    /// Updates one chunk's hash, and retains its old contents if readers need them. A partial write
+    /// is also performed here, and returns the new hash. The caller writes whole chunks.
     fn chunk(
         &mut self,
         record: &ValueRecord<'_>,
@@ -119,7 +121,7 @@ impl ShardValues {
             return Ok(None);
         }
         let mut whole = [0; LEN];
-        // A record may touch a chunk twice; the first time its hash tells whether it is intact.
+        // Verify the old contents, so that corruption does not get a valid hash.
         if old.is_some() {
             files.read(FileId::Value(value.file), chunk * CHUNK, &mut whole)?;
             let intact = old.is_some_and(|old| chunk_hash(&whole) == old.hash);
@@ -133,16 +135,14 @@ impl ShardValues {
         let (mut start, mut end) = (LEN, 0);
         for (off, piece) in pieces {
             let within = (off % CHUNK) as usize;
-            if let Some(place) = whole.get_mut(within..within + piece.len()) {
-                place.copy_from_slice(piece);
-            }
+            whole[within..within + piece.len()].copy_from_slice(piece);
             (start, end) = (start.min(within), end.max(within + piece.len()));
         }
         if !is_whole {
-            // The file may hold unknown bytes, from an earlier life or a later record.
+            // The file may hold stale bytes, from before a rebuild or from a later record.
             let written = if old.is_none() { 0..LEN } else { start..end };
             let at = chunk * CHUNK + written.start as u64;
-            files.write(FileId::Value(value.file), at, whole.get(written).unwrap_or_default())?;
+            files.write(FileId::Value(value.file), at, &whole[written])?;
         }
         let hash = chunk_hash(&whole);
         value.chunks.set(chunk, StoredChunk { seq: record.seq, hash });
@@ -193,7 +193,7 @@ impl ShardValues {
         let within = (len % CHUNK) as usize;
         if within > 0 && value.chunks.get(len / CHUNK).is_some() {
             let zeros = [0; LEN];
-            let piece = zeros.get(within..).unwrap_or_default();
+            let piece = &zeros[within..];
             self.chunk(record, value, &[(len, piece)], files)?;
         }
         value.chunks.cut_from(first, record.seq);

@@ -1,6 +1,5 @@
-//! What a record of a shard's log says: a change with everything resolved, so that doing it again
-//! changes nothing.
-// rkyv's derive makes fields of its own for the variants below, without a word on them.
+//! The contents of a shard's log records. Every offset, length and version is resolved before a
+//! record is logged, so replaying it is idempotent.
 
 use bytes::Bytes;
 use rkyv::{Archive, Deserialize, Serialize};
@@ -11,74 +10,77 @@ use crate::wire::shards::StateKey;
 use crate::wire::state::{ByteExtent, ValueVersion, WriteId};
 use crate::wire::{self, MalformedMessage};
 
-/// A change of one shard.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum ShardChangeRecord {
-    /// A holder of this token was here.
+    /// Raises the key's fencing token.
     Fence { key: StateKey, token: u64 },
-    /// A write.
     Write {
         id: WriteId,
         key: StateKey,
-        /// Of the writer's lock.
+        /// The fencing token of the writer's lock.
         token: Option<u64>,
-        /// Of the value from then on; of a deletion, what was deleted; of [`WriteEffect::Stage`], what is
-        /// there.
+        /// The value's version after the write. For a deletion, the deleted version; for
+        /// [`WriteEffect::Stage`], the current one.
         version: ValueVersion,
         does: WriteEffect,
     },
-    /// Staged bytes that nobody will name any more.
+    /// Discards abandoned staged data.
     Unstage { pushes: Vec<(SessionId, u64)> },
-    /// Sessions that are over: what was kept to recognise their repeats is forgotten.
+    /// Discards the write outcomes of sessions that have ended.
     Forget { sessions: Vec<SessionId> },
-    /// Rows of accepted calls.
+    /// Changes the rows of durable calls.
     Rows(Box<RowChange>),
 }
 
-/// What a write does.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum WriteEffect {
-    /// Makes it, zeros.
-    Create { len: u64 },
-    /// Holds bytes back, from `at` on of those of this push.
-    Stage { push: u64, at: u64, extents: Vec<ByteExtent> },
-    /// Writes what is staged, then the bytes beside it.
+    /// Creates a value filled with zeros.
+    Create {
+        len: u64,
+    },
+    /// Stages the payload for a later push. `at` is the number of bytes staged before it.
+    Stage {
+        push: u64,
+        at: u64,
+        extents: Vec<ByteExtent>,
+    },
+    /// Writes the staged data, and then the payload.
     Push {
         staged: Option<u64>,
         extents: Vec<ByteExtent>,
-        /// From then on.
+        /// The value's length afterwards.
         len: u64,
-        /// Begins with zeros: it is made, or replaced.
+        /// Whether the value is created or replaced, and so starts as zeros.
         fresh: bool,
-        /// What was appended is no more elements.
+        /// Whether the bounds of the appended elements are discarded.
         forget: bool,
     },
-    /// Appends the bytes beside it.
+    /// Appends the payload as an element.
     Append {
-        /// There.
+        /// The offset in the value.
         at: u64,
-        /// As this element, from 0.
+        /// The element's index, from 0.
         index: u64,
-        /// The length of the elements before.
+        /// The total length of the earlier elements.
         before: u64,
-        /// Its length.
         len: u64,
-        /// It is made.
+        /// Whether this creates the value.
         fresh: bool,
     },
-    /// The value has no bytes.
+    /// Empties the value.
     Clear,
-    /// Removed.
     Delete,
-    /// What was held back for this push is given up; the value is as it was.
-    Unstage { push: u64 },
+    /// Discards the data staged for a push, and leaves the value unchanged.
+    Unstage {
+        push: u64,
+    },
 }
 
-/// Bytes before the archive of a record: its length.
+/// A body starts with the length of the encoded change.
 const HEAD: usize = 4;
 
 impl ShardChangeRecord {
-    /// The record's body, with the bytes of the write behind it.
+    /// Builds a record's body: the encoded change, followed by the payload `bytes`.
     pub fn encode(&self, bytes: &[u8]) -> Bytes {
         let head = wire::encode(self);
         let mut body = Vec::with_capacity(HEAD + head.len() + bytes.len());
@@ -88,16 +90,15 @@ impl ShardChangeRecord {
         body.into()
     }
 
-    /// Reads a record's body.
     pub fn decode(body: &Bytes) -> Result<(Self, Bytes), MalformedMessage> {
-        let short = || MalformedMessage { what: "record of a shard", why: "it is cut off".into() };
+        let short = || MalformedMessage { what: "shard record", why: "truncated".into() };
         let (len, rest) = body.split_first_chunk::<HEAD>().ok_or_else(short)?;
         let len = u32::from_le_bytes(*len) as usize;
         let head = rest.get(..len).ok_or_else(short)?;
-        Ok((wire::decode("record of a shard", head)?, body.slice(HEAD + len..)))
+        Ok((wire::decode("shard record", head)?, body.slice(HEAD + len..)))
     }
 
-    /// The value that it is of.
+    /// The key that the change affects, if there is exactly one.
     pub fn key(&self) -> Option<&StateKey> {
         match self {
             Self::Fence { key, .. } | Self::Write { key, .. } => Some(key),

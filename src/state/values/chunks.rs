@@ -1,62 +1,59 @@
-//! What is known of the chunks of a value: the record that wrote each last, and the hash of what
-//! it holds. Only chunks that were written take memory.
+//! The chunk index of a value: each chunk's hash, and the record that last wrote it. The index is
+//! sparse, so unwritten ranges take no memory.
 
 use std::collections::BTreeMap;
 
-/// Chunks in a block.
+/// The index is allocated in blocks of this many chunks.
 pub const BLOCK: u64 = 256;
-/// Most cuts that are told apart; more are joined.
+/// Older truncations are merged above this count, which can only overstate what changed.
 const MAX_CUTS: usize = 32;
 
-/// A chunk that was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoredChunk {
-    /// The record that wrote it last; 0 in a block's gaps.
+    /// The record that last wrote the chunk, or 0 for a gap in a block.
     pub seq: u64,
-    /// Of its bytes, those past the end of the value being zeros.
+    /// The hash of the chunk, padded with zeros past the end of the value.
     pub hash: u128,
 }
 
 const ABSENT: StoredChunk = StoredChunk { seq: 0, hash: 0 };
 
-/// The chunks of one value.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StoredChunks {
     blocks: BTreeMap<u64, Vec<StoredChunk>>,
-    /// Chunks that are there.
+    /// The number of written chunks.
     count: u64,
-    /// From this chunk on all were zeros as of this record, in order of both.
+    /// Pairs of a chunk and a record that zeroed everything from that chunk on. Both increase along
+    /// the list.
     cuts: Vec<(u64, u64)>,
 }
 
 impl StoredChunks {
-    /// None, as of this record.
+    /// An empty index for a value that record `created` created.
     pub fn new(born: u64) -> Self {
         Self { blocks: BTreeMap::new(), count: 0, cuts: vec![(0, born)] }
     }
 
-    /// What was read from a disk or a peer.
+    /// An empty index with truncations loaded from a checkpoint or a peer.
     pub fn with_cuts(cuts: Vec<(u64, u64)>) -> Self {
         Self { blocks: BTreeMap::new(), count: 0, cuts }
     }
 
-    /// The cuts, for [`with_cuts`](Self::with_cuts).
     pub fn cuts(&self) -> &[(u64, u64)] {
         &self.cuts
     }
 
-    /// How many are there.
     pub fn count(&self) -> u64 {
         self.count
     }
 
-    /// One that was written.
+    /// Returns `None` for a chunk that was never written or was truncated.
     pub fn get(&self, at: u64) -> Option<StoredChunk> {
         let block = self.blocks.get(&(at / BLOCK))?;
         block.get((at % BLOCK) as usize).copied().filter(|chunk| chunk.seq > 0)
     }
 
-    /// The record that last changed a chunk, also one that is zeros.
+    /// The record that last wrote or zeroed a chunk.
     pub fn changed(&self, at: u64) -> u64 {
         self.get(at).map_or_else(|| self.cut(at), |chunk| chunk.seq)
     }
@@ -65,9 +62,9 @@ impl StoredChunks {
         self.cuts.iter().rev().find(|(from, _)| *from <= at).map_or(0, |(_, seq)| *seq)
     }
 
-    /// The first chunk from `start` on and below `end` that changed after `seq`.
+    /// The first chunk in `start..end` that changed after record `seq`.
     pub fn next_changed(&self, start: u64, end: u64, seq: u64) -> Option<u64> {
-        // A cut after `seq` changed everything behind it; what is there was written later.
+        // A truncation after `seq` changed every chunk from its position on.
         let cut = self.cuts.iter().find(|(_, when)| *when > seq);
         let cut = cut.map_or(u64::MAX, |(from, _)| *from);
         let mut at = start;
@@ -86,7 +83,6 @@ impl StoredChunks {
         Some(start.max(cut)).filter(|at| *at < end)
     }
 
-    /// Notes that one was written.
     pub fn set(&mut self, at: u64, chunk: StoredChunk) {
         let block = self.blocks.entry(at / BLOCK).or_default();
         let slot = (at % BLOCK) as usize;
@@ -94,13 +90,11 @@ impl StoredChunks {
             block.reserve_exact(slot + 1 - block.len());
             block.resize(slot + 1, ABSENT);
         }
-        if let Some(place) = block.get_mut(slot) {
-            self.count += u64::from(place.seq == 0);
-            *place = chunk;
-        }
+        self.count += u64::from(block[slot].seq == 0);
+        block[slot] = chunk;
     }
 
-    /// As if this record had written all of them, and nothing else were there.
+    /// Attributes all chunks, and the gaps between them, to record `seq`.
     pub fn stamp(&mut self, seq: u64) {
         for chunk in self.blocks.values_mut().flatten().filter(|chunk| chunk.seq > 0) {
             chunk.seq = seq;
@@ -108,7 +102,7 @@ impl StoredChunks {
         self.cuts = vec![(0, seq)];
     }
 
-    /// Forgets all from this one on: they are zeros as of this record.
+    /// Removes the chunks from `from` on, which read as zeros as of record `seq`.
     pub fn cut_from(&mut self, from: u64, seq: u64) {
         let mut gone = self.blocks.split_off(&(from / BLOCK));
         if let Some(mut block) = gone.remove(&(from / BLOCK)) {
@@ -123,7 +117,7 @@ impl StoredChunks {
         self.cuts.retain(|(at, _)| *at < from);
         self.cuts.push((from, seq));
         if self.cuts.len() > MAX_CUTS {
-            // As if the later one had been as deep as the one before.
+            // Merge two truncations, keeping the lower position and the later record.
             let (from, _) = self.cuts.remove(1);
             let first = self.cuts.get(1).map_or(seq, |(_, seq)| *seq);
             if let Some(next) = self.cuts.get_mut(1) {
@@ -132,7 +126,7 @@ impl StoredChunks {
         }
     }
 
-    /// All that are there from this one on, in order.
+    /// The written chunks from `from` on, in order.
     pub fn iter_from(&self, from: u64) -> impl Iterator<Item = (u64, StoredChunk)> + '_ {
         self.blocks
             .range(from / BLOCK..)
@@ -161,11 +155,11 @@ mod tests {
         assert_eq!(chunks.next_changed(0, u64::MAX, 5), Some(3));
         assert_eq!(chunks.next_changed(4, u64::MAX, 5), Some(26_214_400));
         assert_eq!(chunks.next_changed(4, 1_000, 5), None);
-        assert_eq!(chunks.next_changed(0, 10, 4), Some(0), "all of it is newer than that");
+        assert_eq!(chunks.next_changed(0, 10, 4), Some(0), "the value was created after record 4");
         assert_eq!(chunks.count(), 2);
         chunks.cut_from(10, 8);
         assert_eq!(chunks.count(), 1);
-        assert_eq!(chunks.next_changed(0, 100, 6), Some(10), "it is zeros since then");
+        assert_eq!(chunks.next_changed(0, 100, 6), Some(10), "record 8 zeroed the chunk");
         assert_eq!(chunks.next_changed(0, 100, 8), None);
         set(&mut chunks, 20, 9);
         assert_eq!(chunks.next_changed(0, 100, 8), Some(20));

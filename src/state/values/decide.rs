@@ -1,4 +1,4 @@
-//! Decides whether an operation is allowed, and what is logged for it.
+//! The primary's decision on each operation: whether it is allowed, and what to log for it.
 
 use bytes::Bytes;
 
@@ -10,6 +10,7 @@ use super::rows::RowPlace;
 use super::sessions::WriteStatus;
 use super::staged::StagedBytes;
 use super::table::{KEY_COST, ShardValues};
+use crate::plural::counted;
 use crate::wire::locks::LockMode;
 use crate::wire::records::{MAX_ROW_PIECE, RowAnswer, RowRequest};
 use crate::wire::shards::StateKey;
@@ -18,37 +19,33 @@ use crate::wire::state::{
     OwnerRequest, PushOp, ValueOp, ValueVersion, WriteCondition, WriteId, WriteOp, WriteOutcome,
 };
 
-/// What is to be done about an operation.
+/// What the primary must do about an operation.
 #[derive(Debug)]
 pub enum OpDecision {
-    /// Answer it.
     Answer(OwnerAnswer),
-    /// Log this as the next record, [`ShardValues::note`] it, and take the answer when it is
-    /// applied.
+    /// Log this record and [track](ShardValues::track_logged) it. Respond with its outcome when it
+    /// is applied.
     Append(Bytes),
-    /// Log this as the next record, note it, and decide again when it is applied.
+    /// Log this record and track it. Decide again when it is applied.
     Fence(Bytes),
-    /// Decide again when this record, which is logged, is applied.
+    /// Decide again when this logged record is applied.
     After(u64),
-    /// Read this.
     Read(ReadPlan),
-    /// Answer it with these bytes of an accepted call, of which the first so many are not wanted.
+    /// Respond with these fragments of a durable call, skipping the given number of leading bytes.
     Row(RowAnswer, Vec<RowPlace>, u64),
 }
 
-/// Where the next record goes, and what it may take.
+/// The position of the next record, and the limits that apply to it.
 pub struct NextRecord<'a> {
-    /// The owner's epoch.
     pub epoch: u64,
-    /// The record's number.
     pub seq: u64,
-    /// The time, in milliseconds.
+    /// In milliseconds.
     pub now: u64,
-    /// How many bytes more a user may have on disk.
+    /// Returns the bytes left in a user's quota.
     pub room: &'a dyn Fn(&str) -> u64,
-    /// How many more may be held back for pushes.
+    /// The bytes that the user may still stage.
     pub staging: u64,
-    /// Whether the disk has room for so many bytes.
+    /// Returns whether the disk has capacity for this many bytes.
     pub space: &'a dyn Fn(u64) -> bool,
 }
 
@@ -58,23 +55,22 @@ impl NextRecord<'_> {
     }
 }
 
-/// A write that is looked at.
+/// A write that is being decided.
 struct WriteQuestion<'a> {
     key: &'a StateKey,
     id: WriteId,
-    /// How many bytes are beside it.
+    /// The length of the payload.
     bytes: u64,
-    /// What there is.
+    /// The key's state after all logged records.
     head: KeyHead,
     next: &'a NextRecord<'a>,
 }
 
-/// A write that may be done, or why not.
 type ResolvedWrite = Result<(ValueVersion, WriteEffect), OpRefusal>;
 
 impl ShardValues {
-    /// Decides an operation. Whether a lock is held and whether this node owns the shard was looked
-    /// at before.
+    /// Decides an operation. The caller has already checked the global lock, and that this node is
+    /// the shard's primary.
     pub fn decide(
         &mut self,
         ask: &OwnerRequest,
@@ -82,14 +78,15 @@ impl ShardValues {
         next: &NextRecord<'_>,
     ) -> OpDecision {
         if !ask.key.is_valid() && !ask.key.is_of_files() {
-            return refuse(OpRefusal::Invalid("this is no key".into()));
+            return refuse(OpRefusal::Invalid("invalid key".into()));
         }
         if self.logged_through() + 1 != next.seq {
-            // The log has a record that was not noted here, so later operations cannot be decided.
+            // The log has a record that is neither tracked nor applied, so any decision could be
+            // stale.
             return refuse(OpRefusal::NotOwner);
         }
-        if let ValueOp::Row(request) = &ask.op {
-            return self.decide_row(request, body, next);
+        if let ValueOp::Row(row_request) = &ask.op {
+            return self.decide_row(row_request, body, next);
         }
         let head = self.key_head(&ask.key);
         if let ValueOp::Write { id, .. } = &ask.op {
@@ -98,7 +95,9 @@ impl ShardValues {
                     return OpDecision::Answer(OwnerAnswer::Written(written));
                 }
                 WriteStatus::Outside => {
-                    return refuse(OpRefusal::Invalid("the write's number".into()));
+                    return refuse(OpRefusal::Invalid(
+                        "the write's sequence number is outside the session's window".into(),
+                    ));
                 }
                 WriteStatus::New => {}
             }
@@ -106,7 +105,7 @@ impl ShardValues {
                 return OpDecision::After(seq);
             }
         }
-        // While a push of staged bytes is logged, its value and other such pushes wait.
+        // An unapplied push of staged data blocks writes to its value, and other such pushes.
         let long = self.long().map(|(seq, key)| (seq, *key == ask.key));
         if let (Some((seq, same)), ValueOp::Write { write, .. }) = (long, &ask.op) {
             match write {
@@ -122,8 +121,7 @@ impl ShardValues {
             Err(refusal) => self.settled(ask, &head, || refuse(refusal)),
             Ok(Some(change)) => {
                 let needed = body.len() as u64 * 2 + (64 << 10);
-                // Operations that free space are allowed on a full disk too: there is a reserve for
-                // them.
+                // Operations that free space may use the disk's reserve.
                 let frees = matches!(
                     &change,
                     ShardChangeRecord::Write {
@@ -153,14 +151,16 @@ impl ShardValues {
         }
     }
 
-    /// Decides a request about an accepted call.
+    /// Decides a request for the row of a durable call.
     fn decide_row(&self, request: &RowRequest, body: &Bytes, next: &NextRecord<'_>) -> OpDecision {
         if let Some(seq) = self.rows.pending(request.call) {
             return OpDecision::After(seq);
         }
         let bytes = body.len() as u64;
         if body.len() > MAX_ROW_PIECE {
-            return refuse(OpRefusal::Invalid("the bytes beside a call".into()));
+            return refuse(OpRefusal::Invalid(
+                "the payload of a durable call request is too large".into(),
+            ));
         }
         let stored = self.rows.get(request.call);
         match row_rules::decide(stored.map(|stored| &stored.row), &request.op, bytes) {
@@ -172,9 +172,11 @@ impl ShardValues {
                 let adds = request.op.needs_quota();
                 let (user, room) = (&request.user, (next.room)(&request.user));
                 if adds && bytes.saturating_add(KEY_COST) > room {
+                    let left = counted(room, "byte");
                     return refuse(OpRefusal::TooBig(format!(
-                        "the quota of {user} leaves {room} bytes, and inputs and outputs of accepted \
-                         calls count, too: remove values or files, or have user_bytes raised"
+                        "the quota of {user} has {left} left, and the inputs and outputs of \
+                         durable calls count towards it; remove values or files, or ask an \
+                         administrator to raise state.user_bytes"
                     )));
                 }
                 if adds && !(next.space)(2 * bytes + (64 << 10)) {
@@ -185,6 +187,7 @@ impl ShardValues {
         }
     }
 
+    /// The number of staged bytes that applying `change` will copy.
     fn staged_by(&self, change: &ShardChangeRecord) -> u64 {
         match change {
             ShardChangeRecord::Write {
@@ -192,7 +195,7 @@ impl ShardValues {
                 does: WriteEffect::Push { staged: Some(push), fresh, .. },
                 ..
             } => {
-                // What becomes the value's file is not copied.
+                // A staging file that becomes the value's file is not copied.
                 let whole =
                     self.staged.get(&(id.session, *push)).is_some_and(StagedBytes::is_whole);
                 let copied = if *fresh && whole { None } else { Some(()) };
@@ -202,7 +205,8 @@ impl ShardValues {
         }
     }
 
-    /// An answer that says that something is so is given once it is sure, and the token is kept.
+    /// Delays a response until the key's logged records are applied and the request's fencing token
+    /// is recorded.
     fn settled(
         &self,
         ask: &OwnerRequest,
@@ -218,7 +222,7 @@ impl ShardValues {
         }
     }
 
-    /// The change to be logged; none for a read.
+    /// Returns the change to log, or `None` for a read.
     fn resolve(
         &self,
         ask: &OwnerRequest,
@@ -249,7 +253,9 @@ impl ShardValues {
             WriteOp::Stage { .. } | WriteOp::Push(_) | WriteOp::Append | WriteOp::AppendUnmetered
         );
         if bytes > MAX_PIECE as u64 || (!carries && bytes > 0) {
-            return Err(OpRefusal::Invalid("the bytes beside the write".into()));
+            return Err(OpRefusal::Invalid(
+                "the write's payload is too large or unexpected".into(),
+            ));
         }
         match write {
             WriteOp::Create { len } => {
@@ -309,10 +315,10 @@ impl ShardValues {
             None => return Err(OpRefusal::Again),
         };
         if at + bytes > MAX_STAGED {
-            return Err(OpRefusal::TooBig(format!("{} bytes are staged at most", MAX_STAGED)));
+            return Err(OpRefusal::TooBig(format!("a push can stage at most {MAX_STAGED} bytes")));
         }
         if self.staged.get(&(id.session, push)).is_some_and(|staged| staged.key != *key) {
-            return Err(OpRefusal::Invalid("staged bytes of another value".into()));
+            return Err(OpRefusal::Invalid("the staged data belongs to a different value".into()));
         }
         Ok((staged_beside(head), WriteEffect::Stage { push, at, extents: extents.to_vec() }))
     }
@@ -331,7 +337,9 @@ impl ShardValues {
             size += staged.len.ok_or(OpRefusal::Again)?;
             end = end.max(staged.reach);
             if self.staged.get(&(id.session, number)).is_some_and(|staged| staged.key != *key) {
-                return Err(OpRefusal::Invalid("staged bytes of another value".into()));
+                return Err(OpRefusal::Invalid(
+                    "the staged data belongs to a different value".into(),
+                ));
             }
         }
         let fresh = push.replace || version.is_none();
@@ -339,10 +347,10 @@ impl ShardValues {
         let least = if push.create { was } else { 0 };
         let len = push.len.map_or(was.max(end), |len| len.max(least));
         if end > len {
-            return Err(OpRefusal::Invalid("bytes behind the end of the value".into()));
+            return Err(OpRefusal::Invalid("the write extends past the end of the value".into()));
         }
         check_len(len)?;
-        // What is there already costs nothing more; a push that only changes it is done always.
+        // Overwriting existing chunks uses no more quota, so it is always allowed.
         let grows = fresh || end > was || self.fills_gaps(key, push, size);
         if grows && !key.is_compaction_output() {
             let freed = if fresh { self.cost(key) } else { 0 };
@@ -358,7 +366,7 @@ impl ShardValues {
         Ok((version, WriteEffect::Push { staged: push.staged, extents, len, fresh, forget }))
     }
 
-    /// Whether a push writes chunks that have no bytes on disk yet.
+    /// Whether a push may write chunks that are not yet allocated.
     fn fills_gaps(&self, key: &StateKey, push: &PushOp, size: u64) -> bool {
         let Some(value) = self.keys.get(key).and_then(|entry| entry.value.as_ref()) else {
             return true;
@@ -372,8 +380,8 @@ impl ShardValues {
         })
     }
 
-    /// The record that gives up staged bytes: those that are too old, and those of sessions that
-    /// are over. None if there are none.
+    /// Builds the record that discards staged data which has expired or whose session has ended, if
+    /// there is any.
     pub fn overdue(
         &self,
         now: u64,
@@ -391,8 +399,8 @@ impl ShardValues {
         (!pushes.is_empty()).then(|| ShardChangeRecord::Unstage { pushes }.encode(&[]))
     }
 
-    /// The record that forgets the answers of sessions that are over. Their writes must be refused
-    /// from before on: a repeat would be done again.
+    /// Builds the record that discards the write outcomes of ended sessions. The caller must
+    /// already be rejecting their writes, because a retry would otherwise be applied twice.
     pub fn forget(
         &self,
         is_over: &dyn Fn(crate::wire::consensus::SessionId) -> bool,
@@ -404,39 +412,43 @@ impl ShardValues {
 }
 
 impl WriteQuestion<'_> {
-    /// Staged bytes may be as many as the quota itself, so that any value can be replaced.
+    /// Staged data has its own allowance, as large as the quota, so that any value can be replaced.
     fn check_staging(&self, more: u64) -> Result<(), OpRefusal> {
         let (user, room) = (&self.key.user, self.next.staging);
         if more.saturating_add(KEY_COST) <= room || self.key.is_compaction_output() {
             return Ok(());
         }
+        let (left, timeout) = (counted(room, "byte"), STAGED_MS / 1000);
         Err(OpRefusal::TooBig(format!(
-            "pushes and uploads of {user} that are not finished may have {room} bytes more, and this \
-             takes {more}: none may be larger than the quota; what others left is forgotten after 60 s"
+            "unfinished pushes and uploads of {user} have {left} left, but this write needs \
+             {more}; a push or upload cannot exceed the user's quota, and abandoned ones are \
+             discarded after {timeout} s"
         )))
     }
 
-    /// `freed`: bytes that the write frees.
+    /// Checks that a write which adds `more` bytes and releases `freed` stays within the user's
+    /// quota.
     fn check_quota(&self, more: u64, freed: u64) -> Result<(), OpRefusal> {
         let (user, room) = (&self.key.user, (self.next.room)(&self.key.user));
         let more = more.saturating_add(if self.head.value.is_none() { KEY_COST } else { 0 });
         if more.saturating_sub(freed) <= room {
             return Ok(());
         }
+        let left = counted(room, "byte");
         Err(OpRefusal::TooBig(format!(
-            "the quota of {user} leaves {room} bytes of state, and this takes {more}: each value \
-             counts for {KEY_COST} bytes and for each chunk of {CHUNK} that has bytes; remove \
-             values, or have user_bytes raised"
+            "the quota of {user} has {left} left, but this write needs {more} (each value counts \
+             as {KEY_COST} bytes, plus {CHUNK} for each chunk with data); remove values, or ask an \
+             administrator to raise state.user_bytes"
         )))
     }
 }
 
-/// The version of a value that staged bytes do not change.
+/// The value's current version, which staging leaves unchanged, or zeros if there is no value.
 fn staged_beside(head: KeyHead) -> ValueVersion {
     head.value.map_or(ValueVersion { generation: 0, seq: 0 }, |value| value.version)
 }
 
-/// How long staged bytes are held back, in milliseconds.
+/// Staged data is discarded this long after its last fragment arrived.
 pub const STAGED_MS: u64 = 60_000;
 
 fn refuse(refusal: OpRefusal) -> OpDecision {
@@ -453,11 +465,11 @@ fn check_len(len: u64) -> Result<(), OpRefusal> {
         return Ok(());
     }
     Err(OpRefusal::TooBig(format!(
-        "a value has at most {MAX_VALUE} bytes, and this would have {len}"
+        "a value of {len} bytes would exceed the limit of {MAX_VALUE} bytes"
     )))
 }
 
-/// The end of the last extent.
+/// Validates the extents against the payload length `bytes`, and returns their highest end offset.
 fn check_extents(extents: &[ByteExtent], bytes: u64) -> Result<u64, OpRefusal> {
     let invalid = |why: &str| OpRefusal::Invalid(why.into());
     if extents.len() > MAX_EXTENTS {
@@ -467,11 +479,11 @@ fn check_extents(extents: &[ByteExtent], bytes: u64) -> Result<u64, OpRefusal> {
     let mut sum = 0_u64;
     for extent in extents {
         let last = extent.end().filter(|end| *end <= MAX_VALUE);
-        end = end.max(last.ok_or_else(|| invalid("an extent behind the end of any value"))?);
+        end = end.max(last.ok_or_else(|| invalid("an extent exceeds the maximum value size"))?);
         sum = sum.saturating_add(extent.len);
     }
     if sum != bytes {
-        return Err(invalid("the extents are not those of the bytes"));
+        return Err(invalid("the extents do not add up to the payload length"));
     }
     Ok(end)
 }
@@ -492,7 +504,7 @@ fn check_only(only: WriteCondition, version: Option<ValueVersion>) -> Result<(),
     if fits { Ok(()) } else { Err(OpRefusal::Mismatch(version)) }
 }
 
-/// What a write is answered with, but for the hashes.
+/// A write's outcome, without chunk hashes.
 pub(super) fn written(version: ValueVersion, len: u64, at: u64) -> WriteOutcome {
     WriteOutcome { version, len, at, parts: Vec::new() }
 }

@@ -1,4 +1,5 @@
-//! Records that are logged but not applied. Later writes are decided as if they were.
+//! Tracks records that are logged but not yet applied. Later writes are decided against the state
+//! that these records will produce, so writes can be pipelined.
 
 use std::collections::HashMap;
 
@@ -9,54 +10,48 @@ use crate::wire::consensus::SessionId;
 use crate::wire::shards::StateKey;
 use crate::wire::state::{ByteExtent, ValueVersion};
 
-/// A value, as far as conditions need it.
+/// The properties of a value that decisions depend on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ValueBrief {
-    /// Then.
     pub version: ValueVersion,
-    /// In bytes.
     pub len: u64,
-    /// What was appended.
     pub elements: AppendedElements,
 }
 
-/// A key once all that is logged is applied.
+/// The state of a key after all logged records.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct KeyHead {
-    /// The last record about it that is not applied; 0 if all are.
+    /// The last unapplied record for the key, or 0 if there is none.
     pub pending: u64,
     /// The highest fencing token.
     pub token: u64,
-    /// The value.
     pub value: Option<ValueBrief>,
 }
 
-/// Staged bytes once all that is logged is applied.
+/// The state of a push's staged data after all logged records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StageHead {
-    /// The last record about them that is not applied; 0 if all are.
+    /// The last unapplied record for the push, or 0 if there is none.
     pub pending: u64,
-    /// How many; `None` if they are used or given up.
+    /// The bytes staged, or `None` if the data is absent, consumed or discarded.
     pub len: Option<u64>,
-    /// Where the last one ends in the value.
+    /// The highest end offset in the value.
     pub reach: u64,
 }
 
-/// All that is logged but not applied.
 #[derive(Debug, Default)]
 pub struct LoggedHead {
     keys: HashMap<StateKey, KeyHead>,
     staged: HashMap<StageId, StageHead>,
     writes: HashMap<(SessionId, u64), u64>,
-    /// A push of staged bytes: its record, of which value, and how many.
+    /// The unapplied push of staged data: its record, key and size.
     long: Option<(u64, StateKey, u64)>,
     last: u64,
-    /// What the records add at most to what each user has, and to what is staged, in bytes.
+    /// For each user, upper bounds on the stored bytes and the staged bytes that these records add.
     charged: HashMap<String, (u64, u64)>,
 }
 
 impl ShardValues {
-    /// A key with all that is logged.
     pub fn key_head(&self, key: &StateKey) -> KeyHead {
         self.head.keys.get(key).copied().unwrap_or_else(|| {
             let entry = self.keys.get(key);
@@ -65,7 +60,6 @@ impl ShardValues {
         })
     }
 
-    /// Staged bytes with all that is logged.
     pub fn stage_head(&self, id: StageId) -> StageHead {
         self.head.staged.get(&id).copied().unwrap_or_else(|| {
             let staged = self.staged.get(&id);
@@ -77,29 +71,29 @@ impl ShardValues {
         })
     }
 
-    /// The record of a write that is logged but not applied.
+    /// The record of a write, if it is logged but not applied.
     pub fn pending_write(&self, session: SessionId, number: u64) -> Option<u64> {
         self.head.writes.get(&(session, number)).copied()
     }
 
-    /// The record of a push of staged bytes that is not applied, and its value.
+    /// The record and key of the unapplied push of staged data, if any.
     pub(super) fn long(&self) -> Option<(u64, &StateKey)> {
         self.head.long.as_ref().map(|(seq, key, _)| (*seq, key))
     }
 
-    /// The last record logged.
+    /// The last record that is tracked or applied.
     pub fn logged_through(&self) -> u64 {
         self.head.last.max(self.applied)
     }
 
-    /// What is logged adds at most so much to what a user has, and to what is staged.
+    /// Upper bounds on the stored bytes and the staged bytes that unapplied records add for a user.
     pub(super) fn charged(&self, user: &str) -> (u64, u64) {
         let (more, staged) = self.head.charged.get(user).copied().unwrap_or_default();
         let long = self.head.long.as_ref().filter(|(_, key, _)| key.user == user);
         (more + long.map_or(0, |(.., bytes)| *bytes), staged)
     }
 
-    /// Notes that a record was logged, so that later writes are decided behind it.
+    /// Tracks a newly logged record, so that later decisions take it into account.
     pub fn note(&mut self, seq: u64, change: &ShardChangeRecord) {
         self.head.last = seq;
         if let Some((user, more)) = charge(change) {
@@ -153,7 +147,7 @@ impl ShardValues {
         self.head.staged.insert(id, StageHead { pending: seq, len: Some(at + len), reach });
     }
 
-    /// Forgets what was noted of a record that is applied now.
+    /// Stops tracking a record that has been applied.
     pub(super) fn settle_head(&mut self, seq: u64, change: &ShardChangeRecord) {
         if let Some(key) = change.key()
             && self.head.keys.get(key).is_some_and(|head| head.pending <= seq)
@@ -194,15 +188,15 @@ impl ShardValues {
         }
     }
 
-    /// Forgets all that was noted: those records may never be applied.
+    /// Stops tracking all records, because they may never be applied.
     pub fn forget_head(&mut self) {
         self.head = LoggedHead::default();
         self.rows.forget_logged();
     }
 }
 
-/// What a record adds at most to what a user has, and to what is staged: a little more than it
-/// does.
+/// The user that a record charges, with upper bounds on the stored bytes and the staged bytes that
+/// it adds.
 fn charge(change: &ShardChangeRecord) -> Option<(&str, (u64, u64))> {
     let ShardChangeRecord::Write { key, does, .. } = change else { return None };
     let sum = |extents: &[ByteExtent]| extents.iter().map(|extent| extent.len).sum();
@@ -221,7 +215,7 @@ pub(super) fn brief(value: &StoredValue) -> ValueBrief {
     ValueBrief { version: value.version, len: value.len, elements: value.elements }
 }
 
-/// A value after a write.
+/// The value after a write, or `None` if it does not exist then.
 pub(super) fn after(
     was: Option<ValueBrief>,
     seq: u64,

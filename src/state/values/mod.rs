@@ -1,25 +1,36 @@
-//! What operations on values mean: metadata of one shard, conditions, and what records do.
+//! The semantics of operations on values: the metadata of one shard, write conditions, and the
+//! effect of each log record.
 //!
-//! Nothing here touches a disk or a clock: bytes go through [`ShardFileSystem`], time is passed in.
+//! This module uses no disk or clock. Bytes go through [`ShardFileSystem`], and the time is passed
+//! in. The store wraps these operations with a lock per shard.
 //!
-//! - [`ShardValues::decide`] decides an operation: answer it, log a record, wait for one, or read.
-//!   Pass each logged record to [`ShardValues::note`] before the next decision. The store beside
-//!   this module has these as methods of a shard.
-//! - A refusal that rests on what is logged and not committed waits for it. So does a repeat.
-//! - [`ShardValues::apply`] applies a committed record, and returns the answer to its write. A push
-//!   of many staged pieces is done piece by piece, each by a call of its own; records behind it
-//!   that are about other values are applied between. Until the last piece, readers see what was
-//!   there before. At most one such push of a shard is logged at a time, and no other write of its
-//!   value behind it.
-//! - A record names offsets, lengths and versions, so that it can be done again: after a crash the
-//!   files may hold more than the metadata. Up to [`ShardValues::lenient`] a record need not fit.
-//! - A version's `seq` is the number of the record that made it, a generation is
-//!   `epoch << 40 | seq` of the record that made the value.
-//! - `create` and the like: `Only` is looked at first, then whether there is a value. Staged bytes
-//!   that were given up (after 60 s, or by the end of the session) refuse a push by
-//!   [`Again`](crate::wire::state::OpRefusal::Again): it is to be staged again.
-//! - Elements lie in the value as they were appended. A push that replaces the value or cuts it
-//!   off before the end of the last one makes them bytes like others: there are none from then on.
+//! # Deciding
+//! [`ShardValues::decide`] tells the primary to respond, log a record, wait for a record, or read.
+//! Each logged record must be passed to [`ShardValues::track_logged`] before the next decision. A
+//! rejection that depends on an uncommitted record waits for that record, and so does the retry of
+//! a write. A write's condition is checked before the existence of its value.
+//!
+//! # Applying
+//! [`ShardValues::apply`] applies a committed record and returns the outcome of its write. Records
+//! contain resolved offsets, lengths and versions, so they can be replayed: after a crash, the
+//! files may be ahead of the metadata. Records up to [`ShardValues::replay_through`] are therefore
+//! not checked against the existing data.
+//!
+//! A version's `seq` is the record that produced it. Its generation is `epoch << 40 | seq` of the
+//! record that created the value.
+//!
+//! # Large pushes
+//! A large push is staged in fragments, and then committed by one record. That record is applied
+//! one fragment per call, and later records for other values can be applied in between. Readers see
+//! the old contents until the last fragment is written. A shard has at most one such push in
+//! flight, and other writes to its value wait for it. Staged data is discarded after 60 s or when
+//! its session ends. The push then fails with [`Again`](crate::wire::state::OpRefusal::Again), and
+//! must be staged again.
+//!
+//! # Elements
+//! Appended elements are stored in the value, and their bounds in a separate file. A push that
+//! replaces the value, or truncates it before the end of the last element, clears the bounds, which
+//! leaves plain bytes.
 
 mod apply;
 mod bytes;

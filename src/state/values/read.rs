@@ -1,4 +1,4 @@
-//! Plans what to read for a pull.
+//! Plans reads: which version and chunks a response contains, and where their bytes are stored.
 
 use super::decide::OpDecision;
 use super::snapshots::{READ_MS, SNAPSHOT_MS};
@@ -9,56 +9,48 @@ use crate::wire::state::{
     PulledBytes, ValueOp, ValueVersion,
 };
 
-/// Most chunks that are looked at for one piece.
+/// The most chunks examined for one response.
 const MAX_LOOK: u64 = 1 << 16;
 
-/// A read that was decided; the store does it.
+/// A read for the store to perform.
 #[derive(Debug)]
 pub struct ReadPlan {
-    /// Of this value.
     pub key: StateKey,
-    /// As of this version.
     pub version: ValueVersion,
-    /// The length then.
+    /// The value's length at that version.
     pub len: u64,
-    /// What.
     pub what: ReadTarget,
 }
 
-/// What is to be read.
 #[derive(Debug)]
 pub enum ReadTarget {
-    /// Chunks, with where their bytes are.
+    /// Chunks with their locations, in order.
     Chunks {
-        /// In order.
         chunks: Vec<(u64, ChunkSource)>,
-        /// Dealt with up to here.
+        /// The offset up to which the requested range is covered.
         done: u64,
     },
-    /// Elements.
+    /// Appended elements.
     Elements {
-        /// As they are now; those newer than the version do not count.
+        /// The current elements. Those newer than the plan's version are skipped.
         of: AppendedElements,
-        /// At most so many.
         most: u64,
-        /// From this byte of them on.
+        /// The starting offset in the concatenated elements.
         off: u64,
     },
 }
 
-/// Where the bytes of a chunk are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChunkSource {
-    /// In this file of a value, with this hash.
+    /// The value's file, and the expected hash.
     File(u64, u128),
-    /// Kept, there, with this hash.
+    /// The slot of a retained chunk, and the expected hash.
     Kept(u64, u128),
-    /// Nowhere.
     Zeros,
 }
 
 impl ShardValues {
-    /// What to read for an operation, or its answer.
+    /// Decides a read-only operation.
     pub(super) fn plan(&mut self, ask: &OwnerRequest, now: u64) -> OpDecision {
         if let Some(seq) = self.unread(&ask.key)
             && !matches!(ask.op, ValueOp::Stat | ValueOp::Watch { .. })
@@ -75,13 +67,14 @@ impl ShardValues {
                 self.plan_elements(&ask.key, *most, *off, *at, now).map(OpDecision::Read)
             }
             ValueOp::Write { .. } | ValueOp::Row(_) => {
-                Err(OpRefusal::Invalid("this is no read".into()))
+                Err(OpRefusal::Invalid("the operation is not a read".into()))
             }
         };
         planned.unwrap_or_else(|refusal| OpDecision::Answer(OwnerAnswer::Refused(refusal)))
     }
 
-    /// The record that is being applied to a value, when what was there before was not kept.
+    /// The partially applied push that a read must wait for, because the previous version was not
+    /// retained.
     fn unread(&self, key: &StateKey) -> Option<u64> {
         let partial = self.partial.as_ref().filter(|partial| partial.key == *key)?;
         let value = self.keys.get(key).and_then(|entry| entry.value.as_ref())?;
@@ -89,7 +82,8 @@ impl ShardValues {
         (!kept).then_some(partial.seq)
     }
 
-    /// The version to read at, and the length then.
+    /// Returns the version to read and its length: `at` if it is still available, or the current
+    /// version if `at` is `None`.
     fn read_at(
         &self,
         key: &StateKey,
@@ -107,8 +101,8 @@ impl ShardValues {
         }
     }
 
-    /// Holds this version for a reader that may ask for more. Older versions are held already, or
-    /// are gone.
+    /// Pins the current version for a reader that may request more of it. An older version is
+    /// either pinned already or unavailable.
     fn hold(&mut self, key: &StateKey, at: (ValueVersion, u64), until: u64) {
         let current = self.keys.get(key).and_then(|entry| entry.value.as_ref());
         if current.is_some_and(|value| value.version == at.0) {
@@ -122,7 +116,8 @@ impl ShardValues {
         pull: &PullOp,
         now: u64,
     ) -> Result<ReadPlan, OpRefusal> {
-        let end = pull.range.end().ok_or_else(|| OpRefusal::Invalid("the range".into()))?;
+        let end =
+            pull.range.end().ok_or_else(|| OpRefusal::Invalid("the range overflows".into()))?;
         if pull.also.len() > MAX_EXTENTS {
             return Err(OpRefusal::Invalid("too many chunks".into()));
         }
@@ -171,7 +166,7 @@ impl ShardValues {
         let (version, len) = self.read_at(key, at, now)?;
         let value = self.value_at(key, version).ok_or(OpRefusal::Again)?;
         let of = value.elements;
-        // The elements were cleared since.
+        // The elements were cleared after that version.
         if of.file > version.seq {
             return Err(OpRefusal::Again);
         }
@@ -184,7 +179,7 @@ impl ShardValues {
         })
     }
 
-    /// The value that had this version: what there is, or what was there before.
+    /// The current or replaced value from which `version` can be read, if it is still available.
     pub fn value_at(&self, key: &StateKey, version: ValueVersion) -> Option<&StoredValue> {
         let current = self.keys.get(key).and_then(|entry| entry.value.as_ref());
         let fits = |value: &&StoredValue| {
@@ -198,7 +193,8 @@ impl ShardValues {
         current.filter(fits).or_else(|| self.snapshots.gone(key, version))
     }
 
-    /// Where a chunk's bytes are as of a record; `None` if they are not kept any more.
+    /// Locates a chunk's contents as of record `seq`. Returns `None` if they are no longer
+    /// retained.
     pub fn source(
         &self,
         key: &StateKey,
@@ -213,14 +209,15 @@ impl ShardValues {
             );
         }
         let Some(old) = self.snapshots.old(key, value.file, chunk, seq) else {
-            // It was zeros, and was cut off.
+            // The chunk held zeros before it was truncated.
             return value.chunks.get(chunk).is_none().then_some(ChunkSource::Zeros);
         };
         Some(old.kept.map_or(ChunkSource::Zeros, |kept| ChunkSource::Kept(kept, old.hash)))
     }
 }
 
-/// The first chunk that is wanted.
+/// The first chunk in `at..stop` that changed after `since` or is listed in `also`. Without
+/// `since`, every chunk qualifies.
 fn next_wanted(
     value: &StoredValue,
     also: &[(u64, u64)],
@@ -243,7 +240,7 @@ fn next_wanted(
 }
 
 impl ReadPlan {
-    /// The answer, once the bytes of the chunks are read.
+    /// Builds the response metadata for these chunks, merging adjacent ones into extents.
     pub fn pulled(&self, chunks: impl Iterator<Item = u64>, done: u64) -> PulledBytes {
         let mut extents: Vec<ByteExtent> = Vec::new();
         for chunk in chunks {

@@ -1,21 +1,22 @@
-//! What each request about an accepted call means. Pure.
+//! The state transitions of a durable call's row, as pure functions.
+//!
+//! A transition is idempotent: when it has already happened, the request succeeds without a change.
+//! A request with a stale fencing token is answered with the current row.
 
 use crate::wire::records::{CallRow, RowAnswer, RowBytes, RowChange, RowOp, RowPhase, RowWriter};
 
-/// A schedule that fires this long after a replacement began to be staged discards the staged
-/// bytes, in milliseconds: their writer has failed.
+/// If a schedule fires this long after the staging of its replacement began, the writer is presumed
+/// to have failed and the staged bytes are discarded.
 const STAGING_MS: u64 = 600_000;
 
-/// What is to be done about a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RowDecision {
-    /// Answer it.
     Answer(RowAnswer),
-    /// Make this change durable, then decide again.
+    /// Make this change durable, and then decide again.
     Change(Box<RowChange>),
 }
 
-/// Decides a request, with so many bytes beside it.
+/// Decides a request whose payload has `bytes` bytes.
 pub fn decide(row: Option<&CallRow>, op: &RowOp, bytes: u64) -> RowDecision {
     if let RowOp::Accept(new) = op {
         return match row {
@@ -40,7 +41,8 @@ pub fn decide(row: Option<&CallRow>, op: &RowOp, bytes: u64) -> RowDecision {
         },
         RowOp::End { term, from, ended_ms, code, node } => {
             if row.is_over() || row.term != term {
-                // The owner ends a call whose home it takes for lost in that home's term.
+                // The shard's primary uses the same fencing token when it fails a call whose
+                // coordinator it considers lost, so the token alone does not identify a retry.
                 let is_repeat =
                     (row.term, row.ended_ms, row.code, row.node) == (term, ended_ms, code, node);
                 return told(row, row.is_over() && is_repeat);
@@ -50,7 +52,7 @@ pub fn decide(row: Option<&CallRow>, op: &RowOp, bytes: u64) -> RowDecision {
             let (order, end, bytes_are) = match (row.end == from, failed) {
                 (true, false) => (0, from + bytes, RowBytes::LastEnd),
                 (true, true) => (row.order, from + bytes, RowBytes::End),
-                // The home has another end than the one of which there is a part.
+                // The coordinator reports a different outcome than the one that is partly stored.
                 (false, _) if from == 0 => (row.order, bytes, RowBytes::NewEnd),
                 (false, _) => return other(row),
             };
@@ -126,8 +128,8 @@ fn stage(row: &CallRow, writer: RowWriter, from: u64, bytes: u64) -> RowDecision
     put(CallRow { end, ..row.clone() }.written_by(writer), bytes_are)
 }
 
-/// The schedule keeps the time of its creation, which is its position in listings and part of the
-/// ids of its calls. So a replacement is not missed by a listing, and fires no time a second time.
+/// A replaced schedule keeps its creation time, which determines its position in listings and is
+/// part of the ids of its calls. So a listing cannot miss it, and no occurrence fires twice.
 fn replace(row: &CallRow, term: u32, new: &CallRow, (staged, bytes): (u64, u64)) -> RowDecision {
     let is_writer = row.writer() == new.writer();
     if row.term != term {
@@ -147,7 +149,7 @@ fn replace(row: &CallRow, term: u32, new: &CallRow, (staged, bytes): (u64, u64))
     put(replaced, if staged == 0 { RowBytes::NewOrder } else { RowBytes::StagedOrder })
 }
 
-/// A repeat of the request that made the row.
+/// Whether `new` is a retry of the request that created the row.
 fn is_same_request(row: &CallRow, new: &CallRow) -> bool {
     row.term == new.term && row.is_of(new.home, new.session) && row.requested_us == new.requested_us
 }

@@ -1,5 +1,5 @@
-//! Rows of accepted calls in one shard. Their bytes lie one behind the other in files that are removed when
-//! nothing in them is needed any more.
+//! The rows of the durable calls in one shard. Their payloads are appended to segment files, each
+//! of which is removed when it holds no live fragment.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -12,67 +12,61 @@ use crate::wire::records::{
     CallRow, ListRows, MAX_ROW_PIECE, RowBytes, RowChange, RowOp, RowRequest,
 };
 
-/// Length at which another file is begun.
+/// A new segment file is started when the current one reaches this size.
 const FULL: u64 = if cfg!(test) { 256 << 10 } else { 8 << 20 };
-/// Files of rows that came from another copy have names from here on: no record has such a number.
+/// Imported segment files are numbered from here, above every record's sequence number.
 pub const IMPORTED: u64 = 1 << 63;
-/// What each row counts for in its user's quota, in bytes, beside its order and end.
+/// The bytes that each row counts towards its user's quota, in addition to its payloads.
 const ROW_COST: u64 = 256;
-/// Most rows that one record forgets.
+/// The most rows that one record removes.
 const MAX_FORGOTTEN: usize = 4_096;
 
-/// Where some bytes of a row are.
+/// The location and checksum of one fragment of a row's payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RowPlace {
-    /// Names the file: the record that began it.
+    /// The segment file, identified by the record that created it.
     pub file: u64,
-    /// From here on.
     pub off: u64,
-    /// So many.
     pub len: u64,
-    /// Their hash.
     pub hash: u64,
 }
 
-/// A row, and where its bytes are.
+/// A row with the locations of its payloads.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredRow {
-    /// The row.
     pub row: CallRow,
-    /// The last record about it.
+    /// The last record that changed the row.
     pub seq: u64,
-    /// The pieces of its order.
+    /// The fragments of the spec, which describes how to run the call.
     pub order: Vec<RowPlace>,
-    /// The pieces of its end.
+    /// The fragments of the call's outcome.
     pub end: Vec<RowPlace>,
 }
 
-/// A file of bytes.
+/// A segment file.
 #[derive(Debug, Clone, Copy, Default)]
 struct RowFile {
     len: u64,
-    /// Pieces in it that are needed.
+    /// The number of fragments that rows still refer to.
     needed: usize,
 }
 
-/// The rows of a shard.
 #[derive(Debug, Default)]
 pub struct CallRows {
     all: BTreeMap<CallId, StoredRow>,
     files: BTreeMap<u64, RowFile>,
-    /// The file that is written.
+    /// The segment file that is being appended to.
     current: Option<u64>,
-    /// Those that have not ended, by who answers for them, with the time when they are due.
+    /// Unfinished calls with their due times, by coordinator and session.
     open: BTreeMap<(NodeId, u64), BTreeSet<(u64, CallId)>>,
-    /// Those that have ended, by the time until which they are kept.
+    /// Completed calls, ordered by expiry time.
     ended: BTreeSet<(u64, CallId)>,
-    /// By user, by the time of the request.
     users: HashMap<String, UserRows>,
-    /// Changed since this was last emptied.
+    /// Rows that changed since the last checkpoint.
     pub dirty: BTreeSet<CallId>,
-    /// Files of which nothing is needed any more.
+    /// Segment files without live fragments.
     doomed: Vec<u64>,
-    /// The last record about a row that is logged and not applied.
+    /// The last unapplied record for each row.
     logged: HashMap<CallId, u64>,
 }
 
@@ -82,49 +76,48 @@ struct UserRows {
     bytes: u64,
 }
 
-/// Answers for calls that nobody answers for.
+/// The index key of calls that have no coordinator.
 const NOBODY: (NodeId, u64) = (NodeId(0), 0);
 
 fn cost(row: &CallRow) -> u64 {
     ROW_COST + row.order + row.end
 }
 
-/// Who answers for a call that has not ended.
+/// The coordinator and session that are responsible for an unfinished call.
 fn answers(row: &CallRow) -> (NodeId, u64) {
     if row.session == 0 { NOBODY } else { (row.home, row.session) }
 }
 
-/// Until when an ended call is kept.
+/// When a completed call's row expires, in milliseconds.
 fn kept_until(row: &CallRow) -> u64 {
     row.ended_ms.saturating_add(row.keep_ms)
 }
 
 impl CallRows {
-    /// The row of a call.
     pub fn get(&self, call: CallId) -> Option<&StoredRow> {
         self.all.get(&call)
     }
 
-    /// All rows behind this one, by id.
+    /// The rows whose ids are greater than `call`, in order.
     pub fn after(&self, call: Option<CallId>) -> impl Iterator<Item = &StoredRow> {
         use std::ops::Bound::{Excluded, Unbounded};
         let from = call.map_or(Unbounded, Excluded);
         self.all.range((from, Unbounded)).map(|(_, stored)| stored)
     }
 
-    /// The record about a row that is logged and not applied.
+    /// The last unapplied record for a row, if any.
     pub fn pending(&self, call: CallId) -> Option<u64> {
         self.logged.get(&call).copied()
     }
 
-    /// Notes that a change was logged.
+    /// Tracks a newly logged change.
     pub fn note(&mut self, seq: u64, change: &RowChange) {
         for call in calls(change) {
             self.logged.insert(*call, seq);
         }
     }
 
-    /// Forgets what was noted of a record that is applied now.
+    /// Stops tracking a change that has been applied.
     pub fn settle(&mut self, seq: u64, change: &RowChange) {
         for call in calls(change) {
             if self.logged.get(call).is_some_and(|logged| *logged <= seq) {
@@ -133,17 +126,16 @@ impl CallRows {
         }
     }
 
-    /// Forgets all that was noted.
     pub fn forget_logged(&mut self) {
         self.logged.clear();
     }
 
-    /// What the rows of a user count for, in bytes.
+    /// The bytes that a user's rows count towards the quota.
     pub fn usage(&self, user: &str) -> u64 {
         self.users.get(user).map_or(0, |user| user.bytes)
     }
 
-    /// Applies a change, unless a later one was applied already.
+    /// Applies a change, except to rows that already reflect it or a later one.
     pub fn apply(
         &mut self,
         seq: u64,
@@ -198,7 +190,8 @@ impl CallRows {
         Ok(())
     }
 
-    /// Writes bytes of a row behind the others; if a file is begun, it has this name.
+    /// Appends a fragment to the current segment file. If a new file is needed, it is numbered
+    /// `name`.
     pub fn write(
         &mut self,
         name: u64,
@@ -221,7 +214,7 @@ impl CallRows {
         Ok(RowPlace { file, off, len, hash: xxh3_64(bytes) })
     }
 
-    /// Replaces a row. Its pieces count as needed from then on, those that it had before do not.
+    /// Inserts or replaces a row, and updates the indexes and the counts of live fragments.
     pub fn put(&mut self, stored: StoredRow) {
         for place in stored.order.iter().chain(&stored.end) {
             let file = self.files.entry(place.file).or_default();
@@ -244,14 +237,13 @@ impl CallRows {
         self.all.insert(call, stored);
     }
 
-    /// All rows are there: what was replaced on the way says nothing of files.
+    /// Call this after loading all rows, to discard the bookkeeping that loading produced.
     pub fn loaded(&mut self) {
         self.current = None;
         self.doomed.clear();
         self.dirty.clear();
     }
 
-    /// Removes a row.
     pub fn remove(&mut self, call: CallId) {
         self.dirty.insert(call);
         let Some(was) = self.all.remove(&call) else { return };
@@ -271,7 +263,8 @@ impl CallRows {
             }
         }
         for place in was.order.iter().chain(&was.end) {
-            let Some(file) = self.files.get_mut(&place.file) else { continue };
+            let file =
+                self.files.get_mut(&place.file).expect("a file with live fragments is tracked");
             file.needed -= 1;
             if file.needed == 0 && Some(place.file) != self.current {
                 self.files.remove(&place.file);
@@ -280,12 +273,13 @@ impl CallRows {
         }
     }
 
-    /// The names of the files that are in use.
+    /// The segment files that are in use.
     pub fn files(&self) -> BTreeSet<u64> {
         self.files.keys().copied().collect()
     }
 
-    /// The pieces that go beside the answer to a request, and how many of their first bytes do not.
+    /// The fragments to send with the response to a request, and the number of leading bytes to
+    /// skip.
     pub fn beside(&self, request: &RowRequest) -> Option<(Vec<RowPlace>, u64)> {
         let stored = self.get(request.call)?;
         let (places, from) = match request.op {
@@ -296,7 +290,8 @@ impl CallRows {
         Some(Self::pieces(places, from, MAX_ROW_PIECE as u64))
     }
 
-    /// The pieces that hold these bytes, from `from` on and at most `most`, and how many of the first are not wanted.
+    /// The fragments that overlap `max_len` bytes starting at `from`, and the number of leading
+    /// bytes to skip.
     pub fn pieces(places: &[RowPlace], from: u64, most: u64) -> (Vec<RowPlace>, u64) {
         let (mut at, mut skip, mut found) = (0, 0, Vec::new());
         for place in places {
@@ -312,7 +307,7 @@ impl CallRows {
         (found, skip)
     }
 
-    /// Rows that nobody answers for: their home's session is over, or they are due.
+    /// Rows that need a coordinator: theirs has lost its session, or they have none and are due.
     pub fn deserted(
         &self,
         now_ms: u64,
@@ -328,7 +323,8 @@ impl CallRows {
         rows.map(|stored| stored.row.clone()).take(most).collect()
     }
 
-    /// Rows of ended calls that were kept long enough, and the oldest where a user, or all, have more than so many.
+    /// The change that removes expired rows, and the oldest completed rows above the per-user and
+    /// per-shard limits.
     pub fn overdue(&self, now_ms: u64, (of_user, of_all): (usize, usize)) -> Option<RowChange> {
         let old =
             self.ended.iter().take_while(|(until, _)| *until <= now_ms).map(|(_, call)| *call);
@@ -345,7 +341,7 @@ impl CallRows {
         self.forget(gone.into_iter())
     }
 
-    /// The rows of a removed user: those of its requests before a time.
+    /// The change that removes a deleted user's rows for requests before `before_us`.
     pub fn of_removed(&self, user: &str, before_us: u64) -> Option<RowChange> {
         let calls = self.users.get(user)?.by_time.range(..(before_us, CallId(0)));
         self.forget(calls.map(|(_, call)| *call))
@@ -357,7 +353,7 @@ impl CallRows {
         (!gone.is_empty()).then_some(RowChange::Forget(gone))
     }
 
-    /// Lists rows, the newest first.
+    /// Lists rows, newest first.
     pub fn list(&self, list: &ListRows) -> Vec<CallRow> {
         let mut found = Vec::new();
         let users =

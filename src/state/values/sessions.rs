@@ -1,41 +1,38 @@
-//! Answers to writes, by which a repeat is recognised.
+//! Deduplication of writes. The outcome of each write is stored under its session and number, so
+//! that a retry gets the same response from any primary.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::wire::consensus::SessionId;
 use crate::wire::state::{WRITE_WINDOW, WriteId, WriteOutcome};
 
-/// What was answered in one session.
+/// The stored write outcomes of one session.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WriterSession {
-    /// Every lower number is settled.
+    /// The client has received the outcomes of all writes with lower numbers.
     pub settled: u64,
-    /// By number.
+    /// Outcomes by write number.
     pub answers: BTreeMap<u64, WriteOutcome>,
 }
 
-/// What is known of a write, by its id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WriteStatus {
-    /// Nothing: it is new.
     New,
-    /// It was done.
+    /// The write was already applied, with this outcome.
     Done(WriteOutcome),
-    /// Its writer said that it was answered, or it is too far ahead.
+    /// The client has already acknowledged the write's outcome, or the number is invalid or too far
+    /// ahead.
     Outside,
 }
 
-/// All sessions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WriterSessions {
-    /// By name.
     pub all: BTreeMap<SessionId, WriterSession>,
-    /// Changed since this was last emptied.
+    /// Sessions that changed since the last checkpoint.
     pub dirty: BTreeSet<SessionId>,
 }
 
 impl WriterSessions {
-    /// Whether a write was done.
     pub fn find(&self, id: &WriteId) -> WriteStatus {
         if id.number == 0 || id.settled > id.number || id.number - id.settled >= WRITE_WINDOW {
             return WriteStatus::Outside;
@@ -48,7 +45,7 @@ impl WriterSessions {
         }
     }
 
-    /// Whether an answer is kept, or was.
+    /// Whether the write's outcome is stored or has been acknowledged.
     pub fn has(&self, id: &WriteId) -> bool {
         let session = self.all.get(&id.session);
         session.is_some_and(|session| {
@@ -56,7 +53,7 @@ impl WriterSessions {
         })
     }
 
-    /// Keeps an answer, and forgets those that are settled.
+    /// Stores an outcome, and discards those that the client has acknowledged.
     pub fn keep(&mut self, id: &WriteId, written: WriteOutcome) {
         let session = self.all.entry(id.session).or_default();
         if id.settled > session.settled {
@@ -71,7 +68,6 @@ impl WriterSessions {
         self.dirty.insert(id.session);
     }
 
-    /// Forgets a session.
     pub fn forget(&mut self, session: SessionId) {
         if self.all.remove(&session).is_some() {
             self.dirty.insert(session);

@@ -1,5 +1,5 @@
-//! Keeps what readers that began before a change still need: the versions that they read, and what
-//! was replaced since.
+//! Snapshot reads. A reader pins the version at which it starts, and chunks and values that are
+//! overwritten later are retained until the pin expires.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -7,27 +7,24 @@ use super::table::StoredValue;
 use crate::wire::shards::StateKey;
 use crate::wire::state::ValueVersion;
 
-/// How long a version can be read at, in milliseconds, from the last first piece on.
+/// How long a version stays pinned after a read of it, so that the reader can request the rest.
 pub const SNAPSHOT_MS: u64 = 30_000;
-/// The same where the first piece was all: until it is read.
+/// The pin for a read that fits in one response, which only needs to outlast the disk read.
 pub const READ_MS: u64 = 2_000;
-/// Most versions of one value that can be read at.
+/// The most pinned versions per value.
 const MAX_VERSIONS: usize = 64;
-/// Most values with such versions in a shard.
+/// The most values with pinned versions per shard.
 const MAX_KEYS: usize = 65_536;
 
-/// A chunk that was replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplacedChunk {
     /// The record that replaced it.
     pub until: u64,
-    /// Where its bytes are kept; `None` for zeros.
+    /// The slot that holds the old contents, or `None` if they were zeros.
     pub kept: Option<u64>,
-    /// Their hash.
     pub hash: u128,
 }
 
-/// A version that can be read at.
 #[derive(Debug, Clone, Copy)]
 struct ReadableVersion {
     version: ValueVersion,
@@ -35,30 +32,31 @@ struct ReadableVersion {
     until: u64,
 }
 
-/// Replaced chunks of one file.
+/// The overwritten versions of each chunk of one file, oldest first.
 type ReplacedOfFile = BTreeMap<u64, Vec<ReplacedChunk>>;
 
 #[derive(Debug, Default)]
 struct KeySnapshots {
     held: Vec<ReadableVersion>,
-    /// Replaced chunks, by file.
+    /// By file.
     olds: HashMap<u64, ReplacedOfFile>,
-    /// Values that were deleted or replaced as a whole, and by which record.
+    /// Values that were deleted or replaced entirely, with the record that did so.
     gone: Vec<(StoredValue, u64)>,
 }
 
-/// All of one shard.
+/// The pinned versions and retained data of one shard.
 #[derive(Debug, Default)]
 pub struct ValueSnapshots {
     keys: HashMap<StateKey, KeySnapshots>,
-    /// Places of kept bytes that nobody needs any more.
+    /// Slots that are no longer needed, for the store to free.
     pub freed: Vec<u64>,
-    /// Files that nobody needs any more.
+    /// Value files that are no longer needed, for the store to remove.
     pub files: Vec<u64>,
 }
 
 impl ValueSnapshots {
-    /// A reader begins at this version.
+    /// Pins a version until at least `until`. At the limits, this evicts the value's oldest pin or
+    /// does nothing.
     pub fn hold(&mut self, key: &StateKey, (version, len): (ValueVersion, u64), until: u64) {
         if !self.keys.contains_key(key) {
             if self.keys.len() >= MAX_KEYS {
@@ -77,38 +75,36 @@ impl ValueSnapshots {
         of.held.push(ReadableVersion { version, len, until });
     }
 
-    /// A version need not be held longer than until then.
+    /// Sets the expiry of an existing pin, even to an earlier time.
     pub fn let_go(&mut self, key: &StateKey, version: ValueVersion, until: u64) {
         let of = self.keys.get_mut(key).map(|of| of.held.iter_mut()).into_iter().flatten();
         of.filter(|held| held.version == version).for_each(|held| held.until = until);
     }
 
-    /// The length of a value at a version that is held.
+    /// The value's length at `version`, if that version has an unexpired pin.
     pub fn held(&self, key: &StateKey, version: ValueVersion, now: u64) -> Option<u64> {
         let of = self.keys.get(key)?;
         let held = of.held.iter().find(|held| held.version == version && held.until > now)?;
         Some(held.len)
     }
 
-    /// Whether a version is held.
     pub fn is_held(&self, key: &StateKey, version: ValueVersion) -> bool {
         let of = self.keys.get(key);
         of.is_some_and(|of| of.held.iter().any(|held| held.version == version))
     }
 
-    /// Whether anybody may read what is replaced now.
+    /// Whether overwritten data of this key must be retained.
     pub fn wants(&self, key: &StateKey) -> bool {
         self.keys.get(key).is_some_and(|of| !of.held.is_empty())
     }
 
-    /// Keeps a replaced chunk.
     pub fn keep(&mut self, key: &StateKey, file: u64, chunk: u64, old: ReplacedChunk) {
         if let Some(of) = self.keys.get_mut(key) {
             of.olds.entry(file).or_default().entry(chunk).or_default().push(old);
         }
     }
 
-    /// Keeps a value that is replaced as a whole; false if nobody needs it.
+    /// Retains a value that is deleted or replaced entirely. Returns false if no reader needs it.
     pub fn keep_all(&mut self, key: &StateKey, value: StoredValue, until: u64) -> bool {
         match self.keys.get_mut(key) {
             Some(of) if !of.held.is_empty() => {
@@ -119,7 +115,7 @@ impl ValueSnapshots {
         }
     }
 
-    /// Nobody can read older versions of a value any more.
+    /// Drops all pins and retained data of a value, so that its readers must restart.
     pub fn give_up(&mut self, key: &StateKey) {
         if let Some(of) = self.keys.remove(key) {
             self.free(of);
@@ -132,7 +128,7 @@ impl ValueSnapshots {
         self.files.extend(of.gone.iter().map(|(value, _)| value.file));
     }
 
-    /// A value that was replaced as a whole, and had this version before.
+    /// The deleted or replaced value that had this version.
     pub fn gone(&self, key: &StateKey, version: ValueVersion) -> Option<&StoredValue> {
         let of = self.keys.get(key)?;
         let mut all = of.gone.iter();
@@ -144,20 +140,20 @@ impl ValueSnapshots {
         all.find(|(value, until)| fits(value, *until)).map(|(value, _)| value)
     }
 
-    /// A chunk of a file, as it was at this record, if it was replaced since. Only for a version
-    /// that is held: else what it needs may be gone, and something later be found.
+    /// The chunk's contents as of record `seq`, if it was overwritten since. The version must be
+    /// pinned, or this may return later contents.
     pub fn old(&self, key: &StateKey, file: u64, chunk: u64, seq: u64) -> Option<ReplacedChunk> {
         let olds = self.keys.get(key)?.olds.get(&file)?.get(&chunk)?;
         olds.iter().find(|old| old.until > seq).copied()
     }
 
-    /// Gives up what is held for too long.
+    /// Drops expired pins, and the data that only they needed.
     pub fn expire(&mut self, now: u64) {
         let (freed, files) = (&mut self.freed, &mut self.files);
         self.keys.retain(|_, of| of.expire(now, freed, files));
     }
 
-    /// The same of one value.
+    /// Like [`Self::expire`], for one value.
     pub fn expire_of(&mut self, key: &StateKey, now: u64) {
         let Some(of) = self.keys.get_mut(key) else { return };
         if of.held.iter().all(|held| held.until > now) {
@@ -168,14 +164,13 @@ impl ValueSnapshots {
         }
     }
 
-    /// Gives up everything.
     pub fn clear(&mut self) {
         self.expire(u64::MAX);
     }
 }
 
 impl KeySnapshots {
-    /// Gives up what nobody needs; false if nothing is left.
+    /// Drops expired pins and unneeded data. Returns whether any pin remains.
     fn expire(&mut self, now: u64, freed: &mut Vec<u64>, files: &mut Vec<u64>) -> bool {
         self.held.retain(|held| held.until > now);
         let first = self.held.iter().map(|held| held.version.seq).min().unwrap_or(u64::MAX);

@@ -1,6 +1,7 @@
-//! Bytes that are staged for a push. Pieces that begin at a chunk and do not overlap are written to
-//! a file at their offsets in the value. If all pieces are, that file becomes the value's, and
-//! nothing is copied. The others are packed into a second file.
+//! Data that is staged for a large push. Fragments that start on a chunk boundary and do not
+//! overlap are written *in place*: to a file, at their offsets in the value. If all fragments are,
+//! that file can become the value's file without a copy. Other fragments are packed into a second
+//! file.
 
 use super::apply::{ApplyFault, FileId, ShardFileSystem};
 use super::chunks::{StoredChunk, StoredChunks};
@@ -8,77 +9,72 @@ use crate::wire::consensus::SessionId;
 use crate::wire::shards::StateKey;
 use crate::wire::state::{ByteExtent, CHUNK, MAX_PIECE, chunk_hash};
 
-/// Most extents of a piece that lies where it belongs: each is a write.
+/// The most extents in a fragment that is stored in place, because each needs a write call.
 const MAX_PLACED: usize = 8;
 const LEN: usize = CHUNK as usize;
 
-/// Names staged bytes.
+/// The writer's session and the number of the push.
 pub type StageId = (SessionId, u64);
 
-/// Bytes held back for a push.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StagedBytes {
-    /// For this value.
     pub key: StateKey,
-    /// Names their files: the record that began it.
+    /// The record that staged the first fragment, which identifies the files.
     pub file: u64,
-    /// When the last of them came, on this node's clock, in milliseconds.
+    /// When the last fragment arrived, in milliseconds on this node's clock.
     pub since: u64,
     pieces: Vec<StagedPiece>,
     bytes: u64,
     reach: u64,
-    /// Of the pieces that lie where they belong.
+    /// The chunks of the fragments that are stored in place.
     chunks: StoredChunks,
-    /// All pieces lie so, and the hashes of their chunks are known.
+    /// Whether all fragments are stored in place, and their chunk hashes are known.
     whole: bool,
 }
 
-/// What came with one request.
+/// The payload of one staging request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StagedPiece {
-    /// Where they belong.
+    /// Its destination in the value.
     pub extents: Vec<ByteExtent>,
-    /// Of all its bytes.
+    /// The hash of the whole payload.
     pub hash: u128,
-    /// Where it begins in the file of packed pieces, if it is there.
+    /// Its offset in the packed file, unless it is stored in place.
     packed: Option<u64>,
 }
 
 impl StagedPiece {
-    /// Its bytes.
     pub fn bytes(&self) -> u64 {
         self.extents.iter().map(|extent| extent.len).sum()
     }
 }
 
 impl StagedBytes {
-    /// Nothing yet, for this value.
     pub fn new(key: StateKey, file: u64, since: u64) -> Self {
         let (pieces, chunks) = (Vec::new(), StoredChunks::new(0));
         Self { key, file, since, pieces, bytes: 0, reach: 0, chunks, whole: true }
     }
 
-    /// What they are, in the order in which they came.
+    /// In order of arrival.
     pub fn pieces(&self) -> &[StagedPiece] {
         &self.pieces
     }
 
-    /// All its bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The end of the last byte in the value.
+    /// The highest end offset in the value.
     pub fn reach(&self) -> u64 {
         self.reach
     }
 
-    /// Whether its file can be that of a value.
+    /// Whether the staging file can become the value's file.
     pub fn is_whole(&self) -> bool {
         self.whole
     }
 
-    /// Adds a piece that is in the files already.
+    /// Registers a fragment that is already in the files.
     pub fn add_known(&mut self, extents: Vec<ByteExtent>, hash: u128) {
         self.add(extents, hash, None);
     }
@@ -106,8 +102,8 @@ impl StagedBytes {
         self.pieces.push(StagedPiece { extents, hash, packed });
     }
 
-    /// Whether a piece can lie where it belongs. The same on all copies: it depends on nothing but
-    /// the pieces before.
+    /// Whether a fragment can be stored in place. This depends only on the earlier fragments, so
+    /// all replicas agree.
     fn fits(&self, extents: &[ByteExtent]) -> bool {
         let mut end = 0;
         extents.len() <= MAX_PLACED
@@ -122,8 +118,8 @@ impl StagedBytes {
             })
     }
 
-    /// Adds a piece and writes it; one that was added before is written again, since its bytes may
-    /// not be on disk. `at`: bytes of those before it.
+    /// Registers and writes the fragment that follows `at` staged bytes. A known fragment is
+    /// written again, because it may not have reached the disk.
     pub(super) fn write(
         &mut self,
         (at, extents): (u64, &[ByteExtent]),
@@ -148,7 +144,7 @@ impl StagedBytes {
         Ok(())
     }
 
-    /// Writes a piece that another copy sent.
+    /// Stores a fragment received from another replica.
     pub fn import(
         &mut self,
         piece: &StagedPiece,
@@ -177,13 +173,13 @@ impl StagedBytes {
             if within > 0 {
                 let zeros = [0; LEN];
                 let end = extent.off + mine.len() as u64;
-                files.write(file, end, zeros.get(within..).unwrap_or_default())?;
+                files.write(file, end, &zeros[within..])?;
             }
         }
         Ok(())
     }
 
-    /// The bytes of a piece, as they are on disk.
+    /// Reads a fragment, without verifying its hash.
     pub fn read(
         &self,
         piece: &StagedPiece,
@@ -205,8 +201,8 @@ impl StagedBytes {
         Ok(bytes)
     }
 
-    /// Makes the file of the pieces the one of a value, and tells its chunks; `None` when it cannot
-    /// be, and the bytes must be copied.
+    /// Links the staging file as the value's `file`, and returns its chunks. Returns `None` if the
+    /// data must be copied instead.
     pub(super) fn give(
         &mut self,
         (file, seq): (FileId, u64),

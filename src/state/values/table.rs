@@ -1,4 +1,4 @@
-//! The values of one shard, without their bytes.
+//! The in-memory metadata of one shard's values.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -11,98 +11,84 @@ use super::staged::{StageId, StagedBytes};
 use crate::wire::shards::{FILES, StateKey};
 use crate::wire::state::{CHUNK, ListValues, ListedValue, ValueStat, ValueVersion};
 
-/// What each key counts for in its user's quota, in bytes, beside its chunks.
+/// The bytes that each key counts towards its user's quota, in addition to its chunks.
 pub const KEY_COST: u64 = 1 << 10;
 
-/// What there is of a key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KeyEntry {
-    /// The last record that was about it.
+    /// The last record that changed the key.
     pub seq: u64,
-    /// The highest fencing token seen; outlives the value.
+    /// The highest fencing token seen. It outlives the value.
     pub token: u64,
-    /// The value, if there is one.
     pub value: Option<StoredValue>,
 }
 
-/// A value, without its bytes.
+/// The metadata of a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredValue {
-    /// Now.
     pub version: ValueVersion,
-    /// In bytes.
     pub len: u64,
-    /// Names the file of its bytes: the record that began it.
+    /// The record that created the value's file, which identifies it.
     pub file: u64,
-    /// What was appended.
     pub elements: AppendedElements,
-    /// Its chunks.
     pub chunks: StoredChunks,
 }
 
-/// The elements appended to a value since the last clear.
+/// The elements appended to a value since it was last cleared.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct AppendedElements {
-    /// Names the file of their bounds: the record that appended the first. 0 when there are none.
+    /// The record that appended the first element, which identifies the bounds file. 0 if there are
+    /// no elements.
     pub file: u64,
-    /// How many.
     pub count: u64,
-    /// The bytes of all.
+    /// Their total length.
     pub bytes: u64,
-    /// Where the last one ends in the value.
+    /// The offset in the value at which the last element ends.
     pub end: u64,
 }
 
-/// A long push that is applied piece by piece. What its value was before is there until the end.
+/// A large push that is being applied one fragment at a time. Readers see the previous version
+/// until it completes.
 #[derive(Debug)]
 pub(super) struct PartialPush {
-    /// The record.
     pub seq: u64,
-    /// Of which value.
     pub key: StateKey,
-    /// What is pushed.
     pub id: StageId,
-    /// Staged pieces that are written.
+    /// The number of fragments written so far.
     pub pieces: usize,
-    /// Chunks that they wrote in part.
+    /// The chunks that they wrote partially, with their hashes.
     pub parts: Vec<(u64, u128)>,
-    /// The value, if the record begins a new one.
+    /// The new value, if the push creates or replaces one.
     pub value: Option<StoredValue>,
-    /// So many of the records behind it are applied, and the term of the last.
+    /// The number of later records that are already applied, and the epoch of the last of them.
     pub ahead: (u64, u64),
 }
 
-/// The values of one shard.
+/// The state machine that a shard's log is applied to.
 #[derive(Debug, Default)]
 pub struct ShardValues {
-    /// The last record applied.
+    /// All records up to this one are fully applied.
     pub applied: u64,
-    /// Its owner's term.
+    /// The epoch of that record.
     pub term: u64,
-    /// Records up to here may be in the files already, wholly or in part.
+    /// The files may already reflect records up to this one, fully or in part, after a crash or an
+    /// import.
     pub lenient: u64,
-    /// By name.
     pub keys: BTreeMap<StateKey, KeyEntry>,
-    /// What is held back.
     pub staged: BTreeMap<StageId, StagedBytes>,
-    /// Answers to writes.
     pub sessions: WriterSessions,
-    /// Accepted calls.
     pub rows: CallRows,
-    /// Logged, but not applied.
     pub head: LoggedHead,
-    /// Of readers.
     pub snapshots: ValueSnapshots,
-    /// Bytes that each user's keys and chunks count for.
+    /// The bytes that each user's keys and chunks count towards the quota.
     usage: HashMap<String, u64>,
-    /// Changed since this was last emptied.
+    /// Keys that changed since the last checkpoint.
     pub dirty: BTreeSet<StateKey>,
-    /// The record that is applied in part.
     pub(super) partial: Option<PartialPush>,
 }
 
 impl ShardValues {
-    /// What a user's values count for, in bytes, and what is staged for them; with what is logged.
+    /// A user's stored bytes and staged bytes, including unapplied records.
     pub fn usage(&self, user: &str) -> (u64, u64) {
         let staged = self.staged.values().filter(|staged| staged.key.user == user);
         let staged: u64 = staged.map(|staged| staged.bytes() + KEY_COST).sum();
@@ -111,12 +97,12 @@ impl ShardValues {
         (used + more, staged + more_staged)
     }
 
-    /// What a key counts for.
+    /// The bytes that a key counts towards the quota.
     pub(super) fn cost(&self, key: &StateKey) -> u64 {
         self.keys.get(key).map_or(0, cost)
     }
 
-    /// Replaces what there is of a key.
+    /// Replaces a key's entry, or removes it if it has neither a value nor a fencing token.
     pub fn put(&mut self, key: &StateKey, entry: KeyEntry) {
         let cost = cost(&entry);
         let was = if entry.value.is_none() && entry.token == 0 {
@@ -132,7 +118,7 @@ impl ShardValues {
         }
     }
 
-    /// Takes what there is of a key out, to be changed and put back; its place is kept.
+    /// Takes a key's entry for modification, leaving an empty one until it is put back.
     pub fn take(&mut self, key: &StateKey) -> KeyEntry {
         let entry = self.keys.get_mut(key).map(std::mem::take).unwrap_or_default();
         self.recount(key, cost(&entry), 0);
@@ -151,12 +137,11 @@ impl ShardValues {
         }
     }
 
-    /// What there is of a value.
     pub fn stat(&self, key: &StateKey) -> Option<ValueStat> {
         self.keys.get(key).and_then(stat)
     }
 
-    /// Values in order of their names.
+    /// Lists values in key order.
     pub fn list(&self, list: &ListValues) -> Vec<ListedValue> {
         use std::ops::Bound::{Excluded, Included, Unbounded};
         let first = StateKey { user: list.user.clone(), key: list.prefix.clone() };
@@ -171,14 +156,14 @@ impl ShardValues {
                 list.user.is_empty() || (key.user == list.user && key.key.starts_with(&list.prefix))
             })
             .filter(|(key, _)| key.key.starts_with(&list.prefix))
-            // Trees of files are listed for those alone who ask for them.
+            // The keys of file trees are listed only if the prefix selects them.
             .filter(|(key, _)| !key.is_of_files() || list.prefix.starts_with(FILES))
             .filter_map(|(key, entry)| Some(ListedValue { key: key.clone(), stat: stat(entry)? }))
             .take(list.most as usize)
             .collect()
     }
 
-    /// Names of all files that are in use.
+    /// The files that are in use: values, element bounds and staged data.
     pub fn files(&self) -> (BTreeSet<u64>, BTreeSet<u64>, BTreeSet<u64>) {
         let values = || self.keys.values().filter_map(|entry| entry.value.as_ref());
         (
@@ -191,7 +176,7 @@ impl ShardValues {
 
 fn cost(entry: &KeyEntry) -> u64 {
     let chunks = entry.value.as_ref().map(|value| value.chunks.count() * CHUNK);
-    // What is left of a deleted value is remembered, too.
+    // A deleted key still costs its entry if it has a fencing token.
     let known = chunks.is_some() || entry.token > 0;
     chunks.unwrap_or(0) + if known { KEY_COST } else { 0 }
 }

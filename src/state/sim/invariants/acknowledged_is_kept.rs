@@ -1,4 +1,4 @@
-//! What was acknowledged is in every copy of the set at the end.
+//! Durability: at the end, every member of the in-sync set has every acknowledged append.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,6 @@ use crate::state::sim::clients::SimRequest;
 use crate::state::sim::disk::{SimAppend, SimValues};
 use crate::wire::shards::ShardId;
 
-/// What was acknowledged.
 #[derive(Default)]
 pub struct AcknowledgedAppends {
     appended: BTreeSet<(ShardId, SimAppend)>,
@@ -19,7 +18,6 @@ impl AcknowledgedAppends {
         }
     }
 
-    /// Looks for all of it.
     pub fn check(&self, shard: ShardId, values: &SimValues) -> Result<(), String> {
         let has: BTreeSet<SimAppend> = values.list().into_iter().collect();
         let mut wanted = self.appended.iter().filter(|(of, _)| *of == shard);

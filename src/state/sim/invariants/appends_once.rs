@@ -1,18 +1,18 @@
-//! What is appended is there once, and everybody sees it in the same order.
+//! Every append takes effect once, and all clients see the same order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::state::sim::disk::SimAppend;
 use crate::wire::shards::ShardId;
 
-/// The longest list that anybody saw.
+/// The longest list that any client has seen, for each shard.
 #[derive(Default)]
 pub struct LongestList {
     seen: BTreeMap<ShardId, Vec<SimAppend>>,
 }
 
 impl LongestList {
-    /// Compares what somebody sees with what others saw.
+    /// Checks a response against all earlier ones.
     pub fn seen(&mut self, shard: ShardId, list: &[SimAppend]) -> Result<(), String> {
         let mut once = BTreeSet::new();
         if let Some(twice) = list.iter().find(|op| !once.insert(**op)) {

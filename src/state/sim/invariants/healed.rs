@@ -1,14 +1,13 @@
-//! When all faults are over, every shard serves soon; then every target is a member, the first one
-//! owns the shard, and all copies hold the same.
+//! Liveness: after the faults end, every shard soon serves. Eventually the in-sync set equals the
+//! targets, the first target is the primary, and all replicas are identical.
 
 use crate::state::sim::world::StateSimWorld;
 
-/// A session, its expiry, a takeover, and a little: when every shard serves.
+/// Allows for a session to expire and for a takeover, with a margin.
 pub const SERVES: u64 = 12_000_000;
-/// When everything is whole and in its place.
 pub const WHOLE: u64 = 60_000_000;
 
-/// Every shard has answered somebody who began after the faults.
+/// Checks that every shard has served a request that started after `since`.
 pub fn serves(world: &StateSimWorld, since: u64) -> Result<(), String> {
     for shard in world.table.shards.keys() {
         if world.checks.answers.get(shard).is_none_or(|began| *began < since) {
@@ -21,13 +20,12 @@ pub fn serves(world: &StateSimWorld, since: u64) -> Result<(), String> {
                     Some((*id, replica.role(), replica.committed(), replica.next_seq()))
                 })
                 .collect();
-            return Err(format!("{shard} serves nobody after the faults: {table:?}; {roles:?}"));
+            return Err(format!("{shard} is unavailable after healing: {table:?}; {roles:?}"));
         }
     }
     Ok(())
 }
 
-/// All is whole.
 pub fn whole(world: &StateSimWorld) -> Result<(), String> {
     if let Some(open) = world.clients.iter().find_map(|client| client.open()) {
         return Err(format!("{open:?} is never answered"));
@@ -38,22 +36,24 @@ pub fn whole(world: &StateSimWorld) -> Result<(), String> {
         members.sort();
         targets.sort();
         if members != targets || first != Some(table.owner) {
-            return Err(format!("{shard} is not as it should be: {table:?}"));
+            return Err(format!("{shard} has not converged to its targets: {table:?}"));
         }
         let stores = members.iter().map(|id| world.nodes.get(id)?.stores.get(shard));
         let mut values = Vec::new();
         for store in stores {
-            let Some(store) = store else { return Err(format!("{shard} has no copy: {table:?}")) };
+            let Some(store) = store else {
+                return Err(format!("a member has no replica of {shard}: {table:?}"));
+            };
             world.checks.kept.check(*shard, &store.live.values)?;
             values.push(&store.live.values);
         }
         if values.windows(2).any(|pair| pair.first() != pair.last()) {
-            return Err(format!("the copies of {shard} differ: {values:?}"));
+            return Err(format!("the replicas of {shard} differ: {values:?}"));
         }
         let others = world.nodes.iter().filter(|(id, _)| !targets.contains(id));
         if let Some((id, _)) = others.into_iter().find(|(_, node)| node.stores.contains_key(shard))
         {
-            return Err(format!("{id} still has a copy of {shard}: {table:?}"));
+            return Err(format!("{id} still has a replica of {shard}: {table:?}"));
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Whatever a copy applies as its record of a number, every other copy applies as that too.
+//! State machine safety: all replicas apply the same record at each sequence number.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::state::replica::ReplicaRecord;
 use crate::wire::replicas::ReplicaTerm;
 use crate::wire::shards::ShardId;
 
-/// What was applied, by anybody.
+/// The first record that any replica applied at each position.
 #[derive(Default)]
 pub struct AppliedLogs {
     records: BTreeMap<(ShardId, u64), (ReplicaTerm, Bytes)>,
@@ -28,6 +28,8 @@ impl AppliedLogs {
             return Ok(());
         }
         let (seq, other, term) = (record.seq, first.0, record.term);
-        Err(format!("{id} applies record {seq} of {shard} as of {term:?}, others of {other:?}"))
+        Err(format!(
+            "{id} applied record {seq} of {shard} from {term:?}, but others from {other:?}"
+        ))
     }
 }

@@ -1,4 +1,4 @@
-//! What must hold, whatever happens. One file per property.
+//! The invariants of shard replication, one per file.
 
 mod acknowledged_is_kept;
 mod appends_once;
@@ -18,40 +18,39 @@ use crate::id::NodeId;
 use crate::state::replica::ReplicaRecord;
 use crate::wire::shards::ShardId;
 
-/// What happened, and the first property that was broken.
+/// The history that the checks need, and the first violation.
 #[derive(Default)]
 pub struct StateInvariants {
-    /// Copies that lost what they had, and may not have it again yet.
+    /// Replicas that lost data and may not have recovered it yet.
     pub damaged: BTreeSet<(NodeId, ShardId)>,
     pub order: appends_once::LongestList,
     pub kept: acknowledged_is_kept::AcknowledgedAppends,
     fresh: reads_are_fresh::ReadFreshness,
     logs: logs_agree::AppliedLogs,
     owners: one_owner::LastOwners,
-    /// When a request was answered last, that began then.
+    /// For each shard, the latest start time of a request that succeeded.
     pub answers: BTreeMap<ShardId, u64>,
     broken: Option<String>,
 }
 
 impl StateInvariants {
-    /// The first that was broken.
+    /// Returns the first violation, if any.
     pub fn broken(&self) -> Result<(), String> {
         self.broken.clone().map_or(Ok(()), Err)
     }
 
-    /// Notes what was found.
+    /// Records the result of a check.
     pub fn note(&mut self, checked: Result<(), String>) {
         if let Err(why) = checked {
             self.broken.get_or_insert(why);
         }
     }
 
-    /// A client begins.
     pub fn begins(&mut self, request: SimRequest) {
         self.fresh.begins(&request);
     }
 
-    /// A client was told what a shard holds: all, or up to what it appended.
+    /// Checks a response: all of a shard's elements, or those up to the client's append.
     pub fn ends(
         &mut self,
         _now: u64,
@@ -66,12 +65,11 @@ impl StateInvariants {
         Ok(())
     }
 
-    /// A node answers as the owner in this epoch.
+    /// Checks that a node may respond as the primary in this epoch.
     pub fn answered(&mut self, shard: ShardId, epoch: u64, node: NodeId) -> Result<(), String> {
         self.owners.answered(shard, epoch, node)
     }
 
-    /// A copy applied a record.
     pub fn applied(
         &mut self,
         id: NodeId,
@@ -81,7 +79,7 @@ impl StateInvariants {
         self.logs.applied(id, shard, record)
     }
 
-    /// An owner says that a record is committed.
+    /// Checks a primary's claim that a record is committed.
     pub fn committed(
         &mut self,
         nodes: &BTreeMap<NodeId, SimStateNode>,
@@ -93,8 +91,8 @@ impl StateInvariants {
         quorum::check(nodes, table, &self.damaged, (owner, shard, seq))
     }
 
-    /// Forgets the damage of copies that are whole again: that have as much as anybody has, so also
-    /// what they had acknowledged.
+    /// Stops treating a replica as damaged once it has as many records as any other, and thus all
+    /// that it had acknowledged.
     pub fn forgive(&mut self, nodes: &BTreeMap<NodeId, SimStateNode>, table: &SimShardTable) {
         self.damaged.retain(|(node, shard)| {
             let stores = nodes.values().filter_map(|node| node.stores.get(shard));

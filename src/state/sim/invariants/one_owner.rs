@@ -1,11 +1,12 @@
-//! No two owners answer at once: once somebody has answered in an epoch, nobody does in an older.
+//! A shard has one primary at a time: after a response in one epoch, no node responds in an older
+//! one.
 
 use std::collections::BTreeMap;
 
 use crate::id::NodeId;
 use crate::wire::shards::ShardId;
 
-/// Who answered last.
+/// The epoch and node of each shard's latest response.
 #[derive(Default)]
 pub struct LastOwners {
     newest: BTreeMap<ShardId, (u64, NodeId)>,
@@ -17,7 +18,8 @@ impl LastOwners {
         if epoch < newest.0 || (epoch == newest.0 && node != newest.1) {
             let (last, other) = *newest;
             return Err(format!(
-                "two owners: {node} answers for {shard} in epoch {epoch}, after {other} in {last}"
+                "two primaries: {node} responded for {shard} in epoch {epoch}, after {other} in \
+                 {last}"
             ));
         }
         *newest = (epoch, node);

@@ -1,4 +1,5 @@
-//! What is committed is on the disk of every member of the set, which has its quorum.
+//! A committed record is durable on every member of the in-sync set, and the set is at least a
+//! quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +8,7 @@ use crate::state::sim::table::SimShardTable;
 use crate::state::sim::world::SimStateNode;
 use crate::wire::shards::ShardId;
 
-/// Looks at the disks of all members that the owner knows and that are still members.
+/// Checks the disks of all undamaged members when the primary commits record `seq`.
 pub fn check(
     nodes: &BTreeMap<NodeId, SimStateNode>,
     table: &SimShardTable,
@@ -25,7 +26,7 @@ pub fn check(
         Some((image.before.seq >= seq, image.record(seq).cloned()))
     };
     let own = record(&owner).and_then(|(_, record)| record);
-    // Who was admitted and is a member in truth must have it, even if the owner does not know yet.
+    // An admitted member must have the record even if the primary has not learned of the admission.
     for member in &truth.in_sync {
         if damaged.contains(&(*member, shard)) || truth.epoch != view.epoch {
             continue;

@@ -1,5 +1,5 @@
-//! Whoever is answered sees everything that anybody saw or was told before it asked: with the one
-//! order of all, that makes reads and appends linearizable.
+//! A response includes everything that any client had seen before the request started. Together
+//! with the single order of appends, this makes reads and appends linearizable.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use crate::state::sim::clients::SimRequest;
 use crate::state::sim::disk::SimAppend;
 use crate::wire::shards::ShardId;
 
-/// How many elements were seen, by now and when a request began.
+/// The number of elements seen so far, and at the start of each pending request.
 #[derive(Default)]
 pub struct ReadFreshness {
     seen: BTreeMap<ShardId, usize>,

@@ -1,4 +1,4 @@
-//! Copies that are made whole by a difference while the other side is written.
+//! Rebuilding a replica from a diff while the source accepts writes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use super::model::{StoreModelWorld, seeds};
 use super::support::*;
 use super::*;
 
-/// One step of the talk: what the importer asks next; it is finished when that is nothing.
+/// Transfers one part, and returns the next request. Finishes the import after the last part.
 fn step(from: &StoreFixture, to: &ShardStore, request: &Bytes) -> Option<Bytes> {
     let part = from.store.export(SHARD, request, from.now).unwrap();
     assert!(part.len() <= (1 << 20) + (64 << 10), "{} bytes", part.len());
@@ -21,7 +21,7 @@ fn step(from: &StoreFixture, to: &ShardStore, request: &Bytes) -> Option<Bytes> 
     next
 }
 
-/// Makes a copy equal to another one.
+/// Rebuilds `to` from `from`.
 pub fn catch_up(from: &StoreFixture, to: &ShardStore) {
     let base = (from.term, from.last());
     let mut next = Some(to.import_begin(SHARD, base).unwrap());
@@ -31,7 +31,7 @@ pub fn catch_up(from: &StoreFixture, to: &ShardStore) {
     follow(from, to);
 }
 
-/// Gives a copy the log behind what it has.
+/// Copies and applies the records that `to` lacks.
 fn follow(from: &StoreFixture, to: &ShardStore) {
     loop {
         let last = to.opened(SHARD).unwrap().last;
@@ -78,7 +78,7 @@ fn a_difference_and_the_log_behind_it_make_a_copy_equal_under_writes() {
         let dir = folder();
         let mut to = ShardStore::open(StoreFixture::options(dir.path()), 0).unwrap();
         for round in 0..6 {
-            // The first difference is of everything, the later ones of what changed since.
+            // The first diff contains everything, and later ones only the changes.
             for _ in 0..world.rng.random_range(0..60) {
                 world.change();
             }
@@ -93,14 +93,14 @@ fn a_difference_and_the_log_behind_it_make_a_copy_equal_under_writes() {
             while let Some(request) = next {
                 next = step(&world.node, &to, &request);
                 steps += 1;
-                // Now and then the importer dies in the middle: it is blank then.
+                // Sometimes the importer crashes midway, which leaves it blank.
                 if next.is_some() && round % 2 == 1 && world.rng.random_bool(0.1) {
                     whole = false;
                     break;
                 }
                 for _ in 0..world.rng.random_range(0..6) {
                     world.change();
-                    assert!(steps < 10_000, "it does not end");
+                    assert!(steps < 10_000, "the import does not terminate");
                 }
             }
             drop(to);
@@ -192,7 +192,9 @@ fn a_copy_is_made_whole_and_another_wiped_while_a_checkpoint_takes_long() {
         done.send(()).unwrap();
         node
     });
-    heard.recv_timeout(Duration::from_secs(30)).expect("it waits for the checkpoint");
+    heard
+        .recv_timeout(Duration::from_secs(30))
+        .expect("the import and the wipe should not wait for the checkpoint");
     drop(slow);
     let node = worker.join().unwrap();
     assert!(to.opened(SHARD).unwrap().blank, "it is not durable yet");

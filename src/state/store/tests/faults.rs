@@ -1,4 +1,4 @@
-//! Damaged files and full disks.
+//! Corrupt files and full disks.
 
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -32,7 +32,7 @@ fn flip(path: &Path, at: u64) {
 }
 
 fn find(node: &StoreFixture, kind: char) -> PathBuf {
-    // What is held back is on no disk yet.
+    // Buffered writes are not in the files yet.
     node.store.shard(SHARD).unwrap().lock().files.flush().unwrap();
     let all = files(&node.dir.join("values").join(SHARD.0.to_string()));
     let of_kind = |path: &PathBuf| path.file_name().unwrap().to_str().unwrap().starts_with(kind);
@@ -67,7 +67,8 @@ fn records_that_were_removed_and_are_there_again_leave_no_gap() {
     node.store.compact(SHARD, last).unwrap();
     node.store.checkpoint(0).unwrap();
     assert_eq!(node.store.log.span(SHARD), None);
-    // As the engine leaves it when it moved them, and then lost the file that said that they go.
+    // The engine leaves this state if it rewrites the records and then loses the compaction
+    // command.
     let old: Vec<ShardRecord> =
         (1..=3).map(|seq| ShardRecord { term: 1 << 24, seq, body: bytes::Bytes::new() }).collect();
     node.store.log.commit(&[super::log::LogStep::Entries(SHARD, &old)]).unwrap();
@@ -116,8 +117,7 @@ fn what_lies_beside_a_damaged_chunk_is_not_hashed_anew() {
     is_damaged(&node, applied);
 }
 
-/// A copy that is made again finds files of its life before, an interrupted one those of later
-/// records.
+/// A rebuilt replica finds stale files, and a crashed one finds files with later records.
 #[test]
 fn what_a_file_holds_where_nothing_was_written_does_not_count() {
     let dir = folder();
@@ -143,7 +143,7 @@ fn damaged_bounds_staged_bytes_and_checkpoints_are_found() {
     is_damaged(&node, read);
     node.store.wipe(SHARD, false).unwrap();
 
-    // What is packed is read when it is pushed; what lies where it belongs, when it is read.
+    // Packed fragments are verified when the push is applied, and in-place ones when they are read.
     for (off, kind) in [(1, 'p'), (0, 's')] {
         let id = node.id();
         let (extents, bytes) = split(&[(off, b"staged")]);
@@ -179,8 +179,8 @@ fn damaged_bounds_staged_bytes_and_checkpoints_are_found() {
     }
 }
 
-/// Whatever bit is lost, a store that was closed in order serves what was written or nothing. Only
-/// the log's end may be lost without a word: other copies have it.
+/// After any single corruption, a cleanly closed store serves what was written or nothing. Only the
+/// end of the log may be lost silently, because other replicas have it.
 #[test]
 fn no_single_damage_makes_a_store_serve_what_was_never_written() {
     let mut rng = StdRng::seed_from_u64(0);
@@ -259,21 +259,21 @@ fn a_full_disk_refuses_writes_before_they_are_logged() {
     let with = |body| [LogWrite::Append(SHARD, vec![ShardRecord { term, seq, body }])];
     let some = bytes::Bytes::from_static(b"z");
     assert_eq!(node.store.write(&with(some)), Err(StoreError::Full));
-    // By an empty one an owner begins, and can say that the disk is full.
+    // A primary needs an empty record to start, so that it can report the full disk.
     assert_eq!(node.store.write(&with(bytes::Bytes::new())), Ok(()));
 }
 
-/// The file system that the next test has made, if it is run inside.
+/// Set in the mount namespace of the next test: its directory.
 const SMALL_DISK: &str = "FAASM_STORE_SMALL_DISK";
 
 #[test]
-fn a_disk_that_is_full_in_truth_loses_nothing() {
+fn a_really_full_disk_loses_nothing() {
     if let Ok(dir) = std::env::var(SMALL_DISK) {
         return fill(Path::new(&dir));
     }
     let dir = folder();
     let script = "mount -t tmpfs -o size=40m none \"$1\" || exit 77; \
-                  exec \"$2\" --exact state::store::tests::faults::a_disk_that_is_full_in_truth_loses_nothing";
+                  exec \"$2\" --exact state::store::tests::faults::a_really_full_disk_loses_nothing";
     let test = std::env::current_exe().unwrap();
     let run = std::process::Command::new("unshare")
         .args(["--user", "--map-root-user", "--mount", "sh", "-c", script, "sh"])
@@ -296,7 +296,7 @@ fn a_disk_that_is_full_in_truth_loses_nothing() {
     }
 }
 
-/// Somebody else takes the last of the disk while records are logged and applied.
+/// Another process fills the disk while records are logged and applied.
 fn fill_beside(dir: &Path) {
     let dir = dir.join("beside");
     let mut node = StoreFixture::open(&dir);

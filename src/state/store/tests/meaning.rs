@@ -1,4 +1,4 @@
-//! What operations mean while others are under way: fences, repeats, staged bytes, quotas.
+//! The semantics of concurrent operations: fencing, retries, staged data and quotas.
 
 use bytes::Bytes;
 
@@ -67,7 +67,7 @@ fn a_refusal_and_a_repeat_wait_for_what_is_not_committed() {
     let op = ValueOp::Write { id, write: WriteOp::Create { len: 5 } };
     let repeat = node.decide("a", op.clone(), &Bytes::new());
     assert!(matches!(repeat, OpDecision::After(1)), "{repeat:?}");
-    // The record is cut off: it never was.
+    // Truncate the record, as if it had never been logged.
     node.store.write(&[LogWrite::Truncate(SHARD, 0)]).unwrap();
     node.store.forget_head(SHARD).unwrap();
     let made = node.decide("a", op, &Bytes::new());
@@ -169,7 +169,7 @@ fn staged_bytes_are_seen_all_at_once_and_given_up_in_time() {
     let commit = WriteOp::Push(PushOp { staged: Some(first), ..plain() });
     let written = node.write("a", commit.clone()).unwrap();
     assert_eq!(written.len, 10_006);
-    // A start does the push again, of bytes that were staged before the checkpoint.
+    // Recovery replays the push, from data that was staged before the checkpoint.
     node = node.again();
     assert_eq!(&node.bytes("a")[10_000..], b"staged");
     assert_eq!(node.write("a", commit).unwrap_err(), OpRefusal::Again, "it is used");
@@ -183,7 +183,7 @@ fn staged_bytes_are_seen_all_at_once_and_given_up_in_time() {
     let commit = WriteOp::Push(PushOp { staged: Some(second), ..plain() });
     assert_eq!(node.write("a", commit).unwrap_err(), OpRefusal::Again);
 
-    // By whoever staged them, at once; the value stays as it was.
+    // The writer can discard staged data immediately, which leaves the value unchanged.
     let third = stage(&mut node, None, 0).unwrap();
     let before = stat(&mut node, "a");
     node.write("a", WriteOp::Unstage { push: third }).unwrap();
@@ -229,7 +229,7 @@ fn values_without_bytes_and_writes_that_are_not_applied_count_for_a_quota() {
         match node.decide(&name.to_string(), ValueOp::Write { id, write }, &Bytes::new()) {
             OpDecision::Append(body) => drop(node.log(body)),
             OpDecision::Answer(OwnerAnswer::Refused(OpRefusal::TooBig(why))) => {
-                assert!(why.contains("quota of u leaves 0 bytes"), "{why}");
+                assert!(why.contains("quota of u has 0 bytes left"), "{why}");
                 continue;
             }
             other => panic!("{other:?}"),
@@ -438,7 +438,7 @@ fn nothing_is_decided_behind_a_record_that_is_not_known() {
     let (op, later) = (append(node.id()), append(node.id()));
     let OpDecision::Append(body) = node.decide("list", op, &two) else { panic!("not appended") };
     let seq = node.log(body);
-    // As if the node had just begun to own the shard: the record is logged, not noted nor applied.
+    // As on a new primary, the record is logged but neither tracked nor applied.
     node.store.forget_head(SHARD).unwrap();
     for (op, body) in [(later.clone(), &three), (ValueOp::Stat, &Bytes::new())] {
         let decision = node.decide("list", op, body);

@@ -1,4 +1,4 @@
-//! The store on real files.
+//! Tests of the store on real files.
 
 mod copies;
 mod durability;

@@ -1,5 +1,5 @@
-//! Random operations against values in memory, with starts, crashes and copies in between. A crash
-//! keeps of what was written since the last checkpoint any part.
+//! Random operations compared with an in-memory model, with restarts and crashes in between. A
+//! crash keeps an arbitrary subset of the writes since the last checkpoint.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,7 +15,7 @@ use crate::wire::state::{ValueVersion, WriteId, WriteOutcome};
 pub struct StoreModel {
     pub version: Option<ValueVersion>,
     bytes: Vec<u8>,
-    /// Where they lie: pushes may write over them.
+    /// The ranges of the elements. Pushes may overwrite their contents.
     elements: Vec<std::ops::Range<usize>>,
     end: usize,
 }
@@ -27,7 +27,7 @@ pub struct StoreModelWorld {
     /// The files as of the last checkpoint.
     synced: tempfile::TempDir,
     pub models: BTreeMap<String, StoreModel>,
-    /// Versions that a reader began at.
+    /// Versions that a reader has pinned.
     held: Vec<(String, ValueVersion, Vec<u8>)>,
     done: Vec<(String, WriteId, BulkPush, WriteOutcome)>,
 }
@@ -36,7 +36,7 @@ fn clone(bulk: &BulkPush) -> BulkPush {
     BulkPush(bulk.0.clone(), bulk.1.clone())
 }
 
-/// What becomes of each file.
+/// Transforms or drops each file that is copied.
 type FileFate<'a> = &'a mut dyn FnMut(&Path, Vec<u8>) -> Option<Vec<u8>>;
 
 pub fn copy_tree(from: &Path, to: &Path, each: FileFate<'_>) {
@@ -191,7 +191,7 @@ impl StoreModelWorld {
         }
     }
 
-    /// A repeat gets the answer of the first time, and does nothing.
+    /// A retried write gets its original outcome, and has no effect.
     fn repeat(&mut self) {
         if self.done.is_empty() {
             return;
@@ -220,7 +220,7 @@ impl StoreModelWorld {
         self.held.push((name, version, model.bytes));
     }
 
-    /// Readers see what they began with.
+    /// Reads a pinned version.
     fn read_old(&mut self) {
         if self.held.is_empty() {
             return;
@@ -235,7 +235,7 @@ impl StoreModelWorld {
         assert_eq!(bytes, &was[first..first + bytes.len()], "{name} as of {version:?}");
     }
 
-    /// What changed since a version, laid over what was then, returns what there is.
+    /// Checks that the changes since a version, applied to that version, give the current value.
     fn read_since(&mut self) {
         let Some((name, version, mut was)) = self.held.last().cloned() else { return };
         let model = self.models.get(&name).cloned().unwrap_or_default();
@@ -283,7 +283,7 @@ impl StoreModelWorld {
         copy_tree(&values, self.synced.path(), &mut |_, bytes| Some(bytes));
     }
 
-    /// The power fails somewhere in a checkpoint.
+    /// Simulates a power failure during a checkpoint.
     fn crash_in_checkpoint(&mut self, number: usize) {
         let at = self.rng.random_range(0..4);
         let store = &self.node.store;
@@ -305,7 +305,8 @@ impl StoreModelWorld {
         self.crash(number);
     }
 
-    /// The power fails: of each page that was written since the last checkpoint either state.
+    /// Simulates a power failure. Each sector written since the last checkpoint has its old or new
+    /// contents.
     fn crash(&mut self, number: usize) {
         let to = self.dir.path().join(number.to_string());
         torn_copy(&self.node.dir, &to, self.synced.path(), &mut self.rng);
@@ -321,7 +322,7 @@ impl StoreModelWorld {
     }
 }
 
-/// A copy of a store of which nothing after `synced` was sure to be written, but for the log.
+/// Copies a store, keeping the log but tearing the value writes made after `synced`.
 fn torn_copy(from: &Path, to: &Path, synced: &Path, rng: &mut StdRng) {
     copy_tree(from, to, &mut |path, bytes| {
         if !path.starts_with(from.join("values").join(SHARD.0.to_string())) {
@@ -368,7 +369,7 @@ fn pushed(
     let least = if push.create { was } else { 0 };
     let len = push.len.map_or(was.max(end), |len| least.max(len as usize));
     if end > len {
-        return Err(OpRefusal::Invalid("bytes behind the end of the value".into()));
+        return Err(OpRefusal::Invalid("the write extends past the end of the value".into()));
     }
     if fresh {
         model.bytes.clear();
@@ -384,7 +385,7 @@ fn pushed(
     Ok(())
 }
 
-/// How many seeds to run; each is told.
+/// The seeds to run. Prints each one.
 pub fn seeds(usual: u64) -> impl Iterator<Item = u64> {
     let told = std::env::var("FAASM_STORE_SEEDS").ok().and_then(|n| n.parse().ok());
     (0..told.unwrap_or(usual)).inspect(|seed| eprintln!("seed {seed}"))

@@ -1,4 +1,4 @@
-//! Reads for the node's own local tier give one version whole, or nothing.
+//! A local read returns one consistent version, or nothing.
 
 use std::os::unix::fs::FileExt;
 

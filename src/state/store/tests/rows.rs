@@ -1,4 +1,4 @@
-//! Accepted calls on disk: their bytes, also after a start and on a copy that was made whole.
+//! The payloads of durable calls, across restarts and on a rebuilt replica.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +48,7 @@ impl StoreFixture {
         }
     }
 
-    /// All bytes of an order, or of an end.
+    /// Reads a whole spec or outcome.
     fn row_bytes(&mut self, call: u128, order: bool) -> Vec<u8> {
         let mut all = Vec::new();
         loop {
@@ -61,7 +61,7 @@ impl StoreFixture {
     }
 }
 
-/// What each call should have: its order, its end, and whether it is over.
+/// The expected spec and outcome of each call, and whether it has completed.
 type Model = BTreeMap<u128, (Vec<u8>, Vec<u8>, bool)>;
 
 fn check(node: &mut StoreFixture, model: &Model) {

@@ -1,4 +1,4 @@
-//! One copy that commits whatever it logs.
+//! A single replica that commits everything that it logs.
 
 use std::path::{Path, PathBuf};
 
@@ -11,14 +11,14 @@ use crate::wire::shards::StateKey;
 use crate::wire::state::{OwnerRequest, PulledBytes, ValueStat, WriteId, WriteOutcome};
 use bytes::Bytes;
 
-/// In memory, where that can be: `syncfs` then waits for nobody else.
+/// Prefers tmpfs, where `syncfs` does not wait for other processes' writes.
 pub fn folder() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
 }
 
 pub const SHARD: ShardId = ShardId(3);
 
-/// A push with bytes, made of parts: where, and what.
+/// A write with its payload.
 pub struct BulkPush(pub WriteOp, pub Vec<u8>);
 
 impl From<WriteOp> for BulkPush {
@@ -94,7 +94,7 @@ impl StoreFixture {
         }
     }
 
-    /// Closed and opened again.
+    /// Closes the store, opens it again, and replays the log.
     pub fn again(self) -> Self {
         let Self { store, dir, number, settled, now, room, term, proof } = self;
         drop(store);

@@ -1,5 +1,5 @@
-//! A push of many bytes is applied in turns, between which the other values are there, and what its
-//! value was before; one that makes a whole value copies nothing.
+//! A large push is applied in batches, between which other values and its own previous version stay
+//! accessible. A push that forms a whole value is not copied.
 
 use std::os::unix::fs::MetadataExt;
 
@@ -9,7 +9,7 @@ use super::support::*;
 use super::*;
 use crate::wire::state::{ListValues, ValueVersion};
 
-/// Pieces of the push, and the bytes of each.
+/// The number of fragments in the push, and the size of each.
 const PIECES: u64 = 8;
 const PIECE: u64 = 1 << 20;
 const ALL: u64 = PIECES * PIECE;
@@ -18,7 +18,7 @@ fn all() -> ListValues {
     ListValues { user: String::new(), prefix: String::new(), after: None, most: 10 }
 }
 
-/// What is read without applying anything.
+/// Reads without applying any records.
 fn read_now(node: &mut StoreFixture, name: &str, pull: PullOp) -> (ValueVersion, Bytes) {
     match node.decide(name, ValueOp::Pull(pull), &Bytes::new()) {
         OpDecision::Read(plan) => match node.store.read(SHARD, &plan).unwrap() {
@@ -29,7 +29,7 @@ fn read_now(node: &mut StoreFixture, name: &str, pull: PullOp) -> (ValueVersion,
     }
 }
 
-/// Stages pieces in this order, from `from` on in the value; the number of the push.
+/// Stages fragments in this order, starting at offset `from`. Returns the number of the push.
 fn stage(node: &mut StoreFixture, name: &str, order: &[u64], (from, byte): (u64, u8)) -> u64 {
     let mut number = 0;
     for (nth, piece) in order.iter().enumerate() {
@@ -43,7 +43,7 @@ fn stage(node: &mut StoreFixture, name: &str, order: &[u64], (from, byte): (u64,
     number
 }
 
-/// Logs the push of what was staged; its record.
+/// Logs the push of the staged data, and returns its record.
 fn commit(node: &mut StoreFixture, name: &str, staged: u64, replace: bool) -> u64 {
     let id = node.id();
     let len = replace.then_some(ALL);
@@ -194,7 +194,7 @@ fn other_values_need_not_wait_for_a_long_push_and_readers_see_all_of_it_or_none(
     assert_eq!(node.bytes("other").len() as u64, turns);
     let (version, bytes) =
         read_now(&mut node, "large", PullOp { at: Some(old), ..range(0, PIECE) });
-    assert_eq!((version, bytes[9]), (old, 1), "who began before reads on");
+    assert_eq!((version, bytes[9]), (old, 1), "an earlier reader still sees its version");
     assert!(stat(&mut node, "large").unwrap().version > old);
 }
 
