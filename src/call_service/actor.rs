@@ -1,4 +1,5 @@
-//! The actor of calls: it checks deadlines at every tick, and sees peers connect and disconnect.
+//! The actor that runs periodic work, such as deadline checks, and reacts to changes of
+//! connections.
 
 use std::time::Duration;
 
@@ -11,14 +12,14 @@ use crate::records::Adopter;
 
 /// How often deadlines are checked while few calls are live.
 const TICK: Duration = Duration::from_millis(10);
-/// Accepted calls that nobody answers for are looked for every so many ticks.
+/// The interval between searches for durable calls without a coordinator.
 const ADOPT_EVERY: u64 = 20;
-/// Outputs of completed parents are released every so many ticks.
+/// The interval between releases of the outputs of completed parents.
 const RELEASE_EVERY: u64 = 20;
-/// Gauges and old records are seen to every so many ticks.
+/// The interval between updates of gauges and evictions of expired records.
 const HOUSEKEEPING_EVERY: u64 = 100;
 
-/// What the actor does; the simulation does the same without one.
+/// The actor's state and logic, which the simulation runs without an actor.
 pub(super) struct CallUpkeep {
     service: CallService,
     watch: SessionWatch,
@@ -55,7 +56,6 @@ impl CallUpkeep {
     }
 }
 
-/// Starts the actor.
 pub(super) async fn spawn(service: CallService) -> anyhow::Result<Supervised> {
     Ok(crate::actor::keep(move || CallsTicker { service: service.clone() }).await?)
 }

@@ -1,4 +1,4 @@
-//! Passes each message of another node to the part that it is for.
+//! Dispatches messages from other nodes to calls, jobs and records.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::wire::calls::{CallMessage, CallReply, CallRequest};
 use crate::wire::load::NodeLoad;
 use crate::wire::{MalformedMessage, decode};
 
-/// Longest that a peer may take to fetch an input or an output.
+/// How long a peer may take to fetch an input or an output.
 const BULK_TIME: Duration = Duration::from_secs(60);
 
 impl Inbound for CallService {
@@ -39,14 +39,14 @@ impl Inbound for CallService {
             let write = async {
                 if let Some(stored) = stored {
                     let failed =
-                        |error: &_| tracing::warn!(%error, "a spilled output is unreadable");
+                        |error: &_| tracing::warn!(%error, "failed to read a spilled output");
                     let bytes = stored.read().await.inspect_err(failed).ok()?;
                     stream.send.write_all(&(bytes.len() as u64).to_le_bytes()).await.ok()?;
                     stream.send.write_chunk(bytes).await.ok()?;
                 }
                 stream.send.finish().ok()
             };
-            // The other node notices what is missing.
+            // On failure, the other node detects the short read.
             let _ = tokio::time::timeout(BULK_TIME, write).await;
         });
         Ok(())
@@ -80,8 +80,8 @@ impl CallService {
             CallMessage::Keep(record) => {
                 self.records.copies.keep(StoredRecord::from_wire(*record, body).ok_or_else(
                     || {
-                        let why = "its bytes are not as long as it says".to_owned();
-                        MalformedMessage { what: "record of a call", why }
+                        let why = "the body does not match its declared length".to_owned();
+                        MalformedMessage { what: "call record", why }
                     },
                 )?);
             }

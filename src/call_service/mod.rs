@@ -1,16 +1,16 @@
-//! Puts [`crate::calls`], [`crate::jobs`] and [`crate::records`] together into one child of the node.
-//! They share one ordered stream to each peer, so that what a rank printed arrives before its end.
+//! Combines [`crate::calls`], [`crate::jobs`] and [`crate::records`] into one child of the node.
+//! They share one ordered stream to each peer, so that a rank's output arrives before its outcome.
 //!
-//! | file | its job |
+//! | File | Purpose |
 //! |---|---|
-//! | `inbound` | passes each message of another node to the part that it is for |
-//! | `actor` | lets time pass for all of them |
-//! | `stopping` | the order in which a node gives up its calls |
-//! | `ports` | what they use of a real node; `sim` has a simulated one |
+//! | `inbound` | Dispatches messages from other nodes |
+//! | `actor` | Runs the periodic work |
+//! | `stopping` | Drains the node's calls at shutdown |
+//! | `ports` | The ports on a real node; `sim` has simulated ones |
 //!
-//! | child of the node | on failure | on shutdown |
+//! | Child of the node | On failure | On shutdown |
 //! |---|---|---|
-//! | `calls` actor | restarted; the tables are outside of it and survive | stopped after [`CallService::drain`] |
+//! | `calls` actor | Restarted; the tables are outside it and survive | Stopped after [`CallService::drain`] |
 
 mod actor;
 mod inbound;
@@ -30,21 +30,16 @@ use crate::jobs::Jobs;
 use crate::net::{Net, ServiceId};
 use crate::records::{CallLedger, Invoker, Records};
 
-/// The parts. Cheap to clone.
+/// The handles of the three components. Cheap to clone.
 #[derive(Clone)]
 pub struct CallService {
-    /// What runs.
     pub calls: Arc<Calls>,
-    /// MPI jobs.
     pub jobs: Arc<Jobs>,
-    /// What became of calls.
     pub records: Arc<Records>,
-    /// Makes root calls.
     pub invoker: Arc<Invoker>,
 }
 
 impl CallService {
-    /// A node without calls.
     pub fn new(
         ports: CallPorts,
         worlds: Option<Arc<dyn RankSpace>>,
@@ -56,7 +51,7 @@ impl CallService {
         Self { calls, jobs, invoker: Invoker::new(records.clone()), records }
     }
 
-    /// Begins to take messages of peers, and starts the actor on the current runtime.
+    /// Registers for messages from peers, and starts the actor on the current runtime.
     pub async fn start(&self, net: &Net, consensus: &Consensus) -> anyhow::Result<Supervised> {
         consensus.listen_to_locks(Arc::new(CallLockListener(Arc::downgrade(&self.calls))));
         net.register(ServiceId::Calls, Arc::new(self.clone()));

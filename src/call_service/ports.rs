@@ -1,4 +1,4 @@
-//! The ports of calls on a real node: QUIC, Raft, WebAssembly and the shards of the state.
+//! The ports of calls on a real node: QUIC, Raft, WebAssembly and the state's shards.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -62,18 +62,18 @@ impl CallTransport for Net {
             let mut stream = bulk.map_err(|error| error.to_string())?.recv;
             let mut told = [0; 8];
             let there = stream.read_exact(&mut told).await;
-            there.map_err(|_| "that node has them no more".to_owned())?;
+            there.map_err(|_| "the node no longer has the data".to_owned())?;
             if u64::from_le_bytes(told) != len {
-                return Err("that node has other bytes under this call".to_owned());
+                return Err("the node's data for this call has a different length".to_owned());
             }
             let most = usize::try_from(len).unwrap_or(usize::MAX);
             let bytes = stream.read_to_end(most).await.map_err(|error| error.to_string())?;
             let whole = bytes.len() as u64 == len;
-            whole.then(|| bytes.into()).ok_or_else(|| "they did not arrive whole".to_owned())
+            whole.then(|| bytes.into()).ok_or_else(|| "the transfer was incomplete".to_owned())
         };
         Box::pin(async move {
             let fetched = tokio::time::timeout_at(deadline.into(), fetch).await;
-            fetched.map_err(|_| "that node did not send them in time".to_owned())?
+            fetched.map_err(|_| "the transfer timed out".to_owned())?
         })
     }
 }
@@ -119,7 +119,7 @@ impl FunctionRegistry for Consensus {
     }
 
     fn resumes(&self, call: CallId) {
-        // It is on its way already; done when all nodes know.
+        // The proposal is already in flight. The future only waits until all nodes know.
         drop(Consensus::resumes(self, call));
     }
 
@@ -135,7 +135,7 @@ impl FunctionRegistry for Consensus {
         let addresses = texts.filter_map(|text| text.parse::<SocketAddr>().ok());
         NetworkPolicy {
             rules: entry.and_then(|user| user.settings.network.clone()),
-            // Only admins upload functions under a name that is no user's.
+            // Only admins can upload functions under a name that belongs to no user.
             is_admin: entry.is_none_or(|user| user.role == UserRole::Admin),
             nodes: addresses.map(|address| address.ip()).collect(),
         }
@@ -187,7 +187,7 @@ fn ledger_error(error: StateError) -> LedgerError {
     match error {
         StateError::Refused(OpRefusal::TooBig(why)) => LedgerError::Full(why),
         StateError::Refused(OpRefusal::NoSpace) => {
-            LedgerError::Full("the disks of the cluster are full".into())
+            LedgerError::Full("the cluster's disks are full".into())
         }
         error => LedgerError::Unavailable(error.to_string()),
     }

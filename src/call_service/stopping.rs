@@ -1,5 +1,5 @@
-//! The end of a node's calls when it stops: first all others know that it takes none, so that none
-//! is on its way here when the connections close; then what lives here gets its time.
+//! Drains a node's calls at shutdown. All peers first confirm that they send no more calls, so that
+//! none is in flight when the connections close. The running calls then get a grace period.
 
 use std::time::Duration;
 
@@ -11,16 +11,15 @@ use crate::clock;
 use crate::instance::EndReason;
 use crate::wire::calls::CallRequest;
 
-/// How long the others may take to confirm that they send nothing here any more.
+/// How long peers may take to confirm that they send no more calls.
 const TOLD: Duration = Duration::from_secs(2);
-/// Between two looks whether calls still live.
 const LOOK: Duration = Duration::from_millis(5);
-/// How long calls that were ended may take to be over, and their rows to say so.
+/// How long aborted calls may take to terminate and to record their outcomes.
 const ENDING: Duration = Duration::from_secs(1);
 
 impl CallService {
-    /// Takes no new calls, gives the living `grace` to end, then ends them. Those that had not begun
-    /// run on other nodes, which also take over large outputs.
+    /// Stops admitting calls, gives running calls `grace` to complete, and then aborts them. Calls
+    /// that have not started move to other nodes, which also take over large outputs.
     pub async fn drain(&self, grace: Duration) {
         let node = &self.calls.node;
         let begun = clock::now();
@@ -28,7 +27,7 @@ impl CallService {
         let leaving = || CallRequest::Leaving(node.scheduler.load());
         let told = node.connected().into_keys().map(|to| node.insist(to, leaving, begun + TOLD));
         if join_all(told).await.contains(&false) {
-            tracing::info!("a node may still send calls to this one");
+            tracing::info!("a peer did not confirm the shutdown and may still send calls");
         }
         self.wait_until_idle(clock::left(begun + grace)).await;
         self.calls.handle(TreeEvent::Cancel(CancelScope::All, EndReason::Stopping));

@@ -1,4 +1,5 @@
-//! What users and functions have on this node, and the permits that count it.
+//! Admission control: what each user and function holds on this node, and the permits that count
+//! it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,40 +12,37 @@ use super::spec::CallSpec;
 use crate::budget::{ByteBudget, ByteShare};
 use crate::errno::{CallError, Errno};
 use crate::id::{FunctionKey, Name};
+use crate::plural::counted;
 use crate::scheduler::{FunctionBook, FunctionPermit, InstancePermit, UserSlots};
 use crate::wire::calls::StartCall;
 use crate::wire::function::FunctionEntry;
 
-/// A version of a function, as a node runs it.
+/// A version of a function, with its accounting on this node.
 #[derive(Debug, Clone)]
 pub struct LocalFunction {
-    /// Its name.
     pub key: FunctionKey,
-    /// Its registry entry.
     pub entry: Arc<FunctionEntry>,
-    /// Its live instances here; shared by all its versions.
+    /// Counts its instances on this node. Shared by all versions of the function.
     pub book: Arc<FunctionBook>,
 }
 
 /// What the calls of a user hold on this node.
 #[derive(Debug)]
 pub struct UserAccount {
-    /// Whose.
     pub name: Name,
-    /// Slots.
+    /// The run permits that the user's calls hold.
     pub holding: Arc<UserSlots>,
-    /// Bytes.
+    /// Bytes of inputs, outputs and logs in memory.
     pub held: Arc<ByteBudget>,
     /// Bytes in spill files.
     pub spilled: Arc<ByteBudget>,
-    /// Living calls, up to the node's limit for a user.
+    /// Counts live calls, up to the node's per-user limit.
     live: Arc<ByteBudget>,
-    /// The user's own limit of living calls; 0 means none.
+    /// The user's own quota of live calls; 0 means unlimited.
     quota: AtomicUsize,
 }
 
 impl UserAccount {
-    /// A user without calls here.
     pub fn new(name: Name, limit: usize, quota: usize) -> Arc<Self> {
         Arc::new(Self {
             name,
@@ -69,7 +67,7 @@ impl UserAccount {
     }
 }
 
-/// The right to have one call on this node; returned when dropped.
+/// The right to have one call on this node. Released when dropped.
 pub struct CallPermit {
     /// `None` for a job, which runs no instance.
     _place: Option<InstancePermit>,
@@ -78,7 +76,8 @@ pub struct CallPermit {
 }
 
 impl CallPermit {
-    /// Counts the call among the instances of its function, once; `false` when that has `limit`.
+    /// Counts the call as an instance of its function, unless it is counted already. Returns
+    /// `false` if the function has `limit` instances.
     pub fn count_instance(&mut self, book: &Arc<FunctionBook>, limit: u32) -> bool {
         if self.instance.is_none() {
             self.instance = book.try_enter(limit);
@@ -87,7 +86,7 @@ impl CallPermit {
     }
 }
 
-/// A call that is being taken and is in no table yet. A node that stops waits for it.
+/// Marks a call that is being admitted and is not in the call tree yet. Shutdown waits for it.
 pub struct AdmissionGuard(Arc<AtomicUsize>);
 
 impl Drop for AdmissionGuard {
@@ -96,7 +95,7 @@ impl Drop for AdmissionGuard {
     }
 }
 
-/// The accounts of a node.
+/// The accounts of all users and functions on this node.
 pub struct CallAccounts {
     /// Bytes of inputs, outputs and logs.
     pub budget: Arc<OutputBudget>,
@@ -118,10 +117,10 @@ impl CallAccounts {
         }
     }
 
-    /// The current version of a function, from the local copy of the registry.
+    /// Looks up the current version of a function in this node's replica of the registry.
     pub fn function(&self, key: &FunctionKey) -> Result<LocalFunction, CallError> {
         let entry = self.node.registry.function(key).ok_or_else(|| {
-            let detail = format!("there is no function {key}; `faasm functions` lists them");
+            let detail = format!("function {key} does not exist; see `faasm functions`");
             CallError::new(Errno::NoEnt, detail)
         })?;
         if let Some(known) = self.functions.get(key)
@@ -135,7 +134,8 @@ impl CallAccounts {
         Ok(known.clone())
     }
 
-    /// The version that another node asks for. The registry here may not have it yet, or no longer.
+    /// Returns the version that another node requests. The local registry may be behind or ahead of
+    /// it, so the entry is rebuilt from the message if necessary.
     pub(super) fn version(&self, key: FunctionKey, start: &StartCall) -> LocalFunction {
         let is_it = |function: &LocalFunction| {
             function.entry.version == start.version && function.entry.wasm == start.wasm
@@ -157,7 +157,7 @@ impl CallAccounts {
         LocalFunction { key, entry: Arc::new(entry), book }
     }
 
-    /// The account of a user.
+    /// Returns a user's account, creating it if necessary.
     pub fn user(&self, name: &Name) -> Arc<UserAccount> {
         if let Some(known) = self.users.get(name) {
             return known.clone();
@@ -172,7 +172,7 @@ impl CallAccounts {
         self.users.entry(name.clone()).or_insert_with(new).clone()
     }
 
-    /// Applies the users' current quotas to calls that are made from now on.
+    /// Applies the users' current quotas to future calls.
     pub fn update_quotas(&self) {
         for user in &self.users {
             let quota = self.node.registry.running_quota(&user.name);
@@ -180,36 +180,39 @@ impl CallAccounts {
         }
     }
 
-    /// Forgets users without a call here: peers can send any name.
+    /// Removes idle accounts. Peers can send any user name, so the map would otherwise grow without
+    /// bound.
     pub(super) fn trim(&self) {
         self.users.retain(|_, user| {
             Arc::strong_count(user) > 1 || user.held.used() + user.spilled.used() > 0
         });
     }
 
-    /// Begins to take a call from a client or another node, unless this node takes none.
+    /// Starts to admit a call from a client or another node. Fails if this node has no session or
+    /// is shutting down.
     pub fn enter(&self) -> Result<AdmissionGuard, CallError> {
-        // Counted first, so that a node that begins to stop either sees the call or refuses it.
+        // Count first, so that a concurrent shutdown either waits for the call or rejects it.
         self.entering.fetch_add(1, Ordering::SeqCst);
         let guard = AdmissionGuard(self.entering.clone());
         if !self.node.registry.session_is_live() {
             return Err(no_session());
         }
         let stopping =
-            || CallError::new(Errno::Unavailable, "this node is stopping; ask another one");
+            || CallError::new(Errno::Unavailable, "this node is shutting down; use another node");
         self.node.scheduler.accepting().then_some(guard).ok_or_else(stopping)
     }
 
-    /// How many calls are being taken.
+    /// The number of calls that are being admitted.
     pub fn entering(&self) -> usize {
         self.entering.load(Ordering::SeqCst)
     }
 
-    /// The permit for a call that is made here; `None` when only other nodes may have room.
+    /// Acquires the permit for a call that originates here. Returns `None` if only other nodes may
+    /// have capacity.
     pub fn permit(&self, spec: &CallSpec) -> Result<Option<CallPermit>, CallError> {
         let user = &spec.user;
         if spec.role.job().is_some() {
-            let detail = format!("{} has as many calls on this node as it may", user.name);
+            let detail = format!("user {} has too many concurrent calls on this node", user.name);
             return user.permit(None).map(Some).ok_or_else(|| CallError::new(Errno::Full, detail));
         }
         match self.check_queue(user).ok().and_then(|()| self.permit_here(user)) {
@@ -220,40 +223,40 @@ impl CallAccounts {
         }
     }
 
-    /// A permit, if the node has a place and the user is within its limit.
+    /// Acquires a permit if the node has a free instance permit and the user is within its limit.
     pub fn permit_here(&self, user: &Arc<UserAccount>) -> Option<CallPermit> {
         user.permit(Some(self.node.scheduler.try_place()?))
     }
 
-    /// `FAASM_EFULL` for a user with as many waiting calls as are allowed here.
+    /// Fails with `FAASM_EFULL` if the user's queue on this node is full.
     pub fn check_queue(&self, user: &UserAccount) -> Result<(), CallError> {
         if self.node.scheduler.is_queue_full(&user.name) { Err(self.queue_full()) } else { Ok(()) }
     }
 
     pub(super) fn queue_full(&self) -> CallError {
-        let most = self.node.scheduler.queue_per_user();
+        let queued = counted(self.node.scheduler.queue_per_user(), "queued call");
         let detail = format!(
-            "{most} calls of this user wait on the node already; wait for some to end (`queue_per_user`)"
+            "the user already has {queued} on this node (`queue_per_user`); try again later"
         );
         CallError::new(Errno::Full, detail)
     }
 
-    /// The error for a call that no node has room for.
+    /// The error for a call that no node has capacity for.
     pub(super) fn no_room(&self, user: &UserAccount) -> CallError {
         if let Err(error) = self.check_queue(user) {
             return error;
         }
         let most = user.quota();
         if user.live.used() >= most {
-            let name = &user.name;
-            let detail = format!("quota: {name} may have {most} calls alive at once on each node");
+            let (name, calls) = (&user.name, counted(most, "concurrent call"));
+            let detail = format!("quota exceeded: user {name} may have {calls} per node");
             return CallError::new(Errno::Quota, detail);
         }
-        let detail = "no node has room for another call; wait for some to end, or add nodes";
+        let detail = "no node has capacity for another call; try again later, or add nodes";
         CallError::new(Errno::Full, detail)
     }
 
-    /// What is taken and not returned.
+    /// Counts the resources that are still held, for leak checks.
     #[cfg(test)]
     pub(crate) fn leftovers(&self) -> [(&'static str, usize); 4] {
         [

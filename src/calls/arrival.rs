@@ -1,4 +1,4 @@
-//! Calls between nodes, until the other node has taken or refused them.
+//! Admission of calls that other nodes send here, and the responses to calls sent from here.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,14 +21,13 @@ use crate::scheduler::SlotPermit;
 use crate::wire::MalformedMessage;
 use crate::wire::calls::{CallBulk, CallMessage, INLINE_MAX, RoomReport, StartCall};
 
-/// Largest input that another node may send, in bytes.
+/// The largest input that another node may send, in bytes.
 const MAX_INPUT: u64 = 1 << 30;
-/// Longest that an input may take to arrive.
 const INPUT_TIME: Duration = Duration::from_secs(60);
 
 impl Calls {
-    /// Takes or refuses a call that another node sent. A large input is fetched once there is room
-    /// for the call and its bytes, so that it never waits in the buffers of the connection.
+    /// Admits or rejects a call that another node sent. A large input is fetched only after the
+    /// permit and the memory are acquired, so that it never waits in the connection's buffers.
     pub fn arrived(
         self: &Arc<Self>,
         from: Peer,
@@ -36,7 +35,7 @@ impl Calls {
         input: Bytes,
     ) -> Result<(), MalformedMessage> {
         let key = check(&start, &input);
-        let key = key.map_err(|why| MalformedMessage { what: "start of a call", why })?;
+        let key = key.map_err(|why| MalformedMessage { what: "call start", why })?;
         let StartCall { call, attempt, may_queue, input_len, .. } = start;
         self.clock.hear(start.tree.clock);
         let taken = self.accounts.enter().and_then(|entering| {
@@ -50,7 +49,7 @@ impl Calls {
                 let live = LiveCall::new(Arc::new(spec), attempt, Some(from), Some(permit), slot);
                 self.admit(from, live, may_queue);
             }
-            // Others use the slot while the input is on its way.
+            // Release the run permit while the input is being fetched.
             Ok((entering, mut spec, permit, _)) => {
                 let calls = self.clone();
                 self.node.spawn(async move {
@@ -61,7 +60,7 @@ impl Calls {
                     match crate::actor::catch_panic(fetch).await.flatten() {
                         Ok(input) => Arc::make_mut(&mut spec.description).input = input,
                         Err(why) => {
-                            let detail = format!("the input did not arrive: {why}");
+                            let detail = format!("failed to fetch the call's input: {why}");
                             let error = CallError::new(Errno::HostLost, detail);
                             return calls.refuse(from.node, (call, attempt), error);
                         }
@@ -83,21 +82,23 @@ impl Calls {
         may_queue: bool,
     ) -> Result<(CallPermit, Option<SlotPermit>), CallError> {
         if !self.node.scheduler.takes_calls() {
-            return Err(CallError::new(Errno::Unavailable, "the node drains"));
+            return Err(CallError::new(Errno::Unavailable, "the node is draining"));
         }
         let permit = match &spec.role {
             CallRole::Rank(seat, ticket) => self.jobs()?.reserved(from, seat, *ticket)?,
             _ if !may_queue && spec.is_at_limit() => {
-                let detail = "the node runs as many instances of the function as it may";
+                let detail = "the node has reached the function's instance limit";
                 return Err(CallError::new(Errno::Limit, detail));
             }
             _ => self.accounts.permit_here(&spec.user).ok_or_else(|| {
-                CallError::new(Errno::Full, "the node has no place for another call")
+                CallError::new(Errno::Full, "the node has no capacity for another call")
             })?,
         };
         let slot = self.node.scheduler.try_slot(&spec.user.holding);
         match slot {
-            None if !may_queue => return Err(CallError::new(Errno::Full, "no slot is free")),
+            None if !may_queue => {
+                return Err(CallError::new(Errno::Full, "no run permit is free"));
+            }
             None if !spec.role.is_rank() => self.accounts.check_queue(&spec.user)?,
             _ => {}
         }
@@ -107,7 +108,7 @@ impl Calls {
     fn admit(self: &Arc<Self>, from: Peer, live: Arc<LiveCall>, is_awaited: bool) {
         let id = live.id();
         self.handle(TreeEvent::Admitted(live, is_awaited));
-        // If the connection ended while the call arrived, the caller has given it up.
+        // If the connection closed during admission, the origin has already abandoned this attempt.
         let link = self.node.peers().get(&from.node).map(|now| now.up.map(|peer| peer.link));
         if link.is_some_and(|link| link != Some(from.link)) {
             self.handle(TreeEvent::Cancel(CancelScope::Attempts(id), EndReason::ParentLost));
@@ -118,7 +119,7 @@ impl Calls {
         self.node.tell(to, &CallMessage::Refused(call, attempt, error, self.node.scheduler.room()));
     }
 
-    /// Another node has taken a call of this one, or refused it.
+    /// Handles another node's confirmation or rejection of a call that was sent to it.
     pub fn answered(
         self: &Arc<Self>,
         node: NodeId,
@@ -130,7 +131,8 @@ impl Calls {
         match answer {
             Ok(()) => self.handle(TreeEvent::Confirmed(node, id)),
             Err(error) => {
-                // The node's room does not show these causes: the call would go back at once.
+                // The capacity report does not reflect these causes, so without this the call would
+                // be sent straight back to the same node.
                 if matches!(error.code, Errno::Limit | Errno::NoMem)
                     && let Some(book) = self.read(|tree| Some(tree.made(id.0)?.0.book.clone()))
                 {
@@ -142,7 +144,7 @@ impl Calls {
         self.node.scheduler.hand_out();
     }
 
-    /// The bytes that another node asks for, if they are here.
+    /// Returns the input, output or log that another node requests, if it is here.
     pub fn bytes_for(&self, head: CallBulk) -> Option<StoredPayload> {
         match head {
             CallBulk::Input(call, attempt) => self.read(|tree| {
@@ -154,14 +156,14 @@ impl Calls {
     }
 }
 
-/// The function of a start, or what no honest node would have sent.
+/// Validates a start message and returns its function.
 fn check(start: &StartCall, input: &[u8]) -> Result<FunctionKey, String> {
     let beside = if start.input_len <= INLINE_MAX as u64 { start.input_len } else { 0 };
     if input.len() as u64 != beside || start.input_len > MAX_INPUT {
-        return Err("its input is too long, or not as long as it says".to_owned());
+        return Err("the input is too large or does not match its declared length".to_owned());
     }
     if start.seat.as_ref().is_some_and(|(seat, _)| seat.rank as usize >= seat.nodes.len()) {
-        return Err("its rank is not in its world".to_owned());
+        return Err("the rank is outside its world".to_owned());
     }
     FunctionKey::new(&start.user, &start.name).map_err(|error| error.to_string())
 }

@@ -1,7 +1,6 @@
-//! The bytes that calls hold on this node outside of any instance: inputs of calls that have not
-//! ended, outputs and logs that their parents have not let go, and those that a client has not
-//! read. Bounded for the node, and for each user to a part of that: what a guest can make the host
-//! keep must end somewhere.
+//! Limits the memory that calls hold outside their instances: inputs of running calls, outputs and
+//! logs that parents have not released, and those that clients have not read. The limit applies to
+//! the node, and a fraction of it to each user, so that a guest cannot exhaust the host's memory.
 
 use std::sync::Arc;
 
@@ -11,19 +10,19 @@ use super::accounts::UserAccount;
 use crate::budget::{ByteBudget, ByteShare};
 use crate::errno::{CallError, Errno};
 
-/// One user may hold the budget divided by this: half, so that others have room.
+/// One user may hold at most half of the budget, which leaves capacity for the others.
 const USER_PART: u64 = 2;
-/// Outputs are spilled once this fraction of a limit is used. The rest is for inputs, and for outputs
+/// Outputs are spilled once a quarter of a limit is used. The rest is for inputs, and for outputs
 /// that are being written.
 const SPILL_PART: u64 = 4;
 
-/// How many bytes calls may hold on this node, and how many each user holds.
+/// The memory that calls may hold on this node.
 #[derive(Debug)]
 pub struct OutputBudget {
     all: Arc<ByteBudget>,
 }
 
-/// Bytes of the node's budget, which also count for their user; dropping it returns them.
+/// A share of the node's budget that also counts against its user. Released when dropped.
 #[derive(Debug)]
 pub struct OutputShare {
     _all: ByteShare,
@@ -31,12 +30,13 @@ pub struct OutputShare {
 }
 
 impl OutputBudget {
-    /// A budget of so many bytes.
+    /// Creates a budget of `total` bytes.
     pub fn new(total: usize) -> Arc<Self> {
         Arc::new(Self { all: ByteBudget::new(total as u64) })
     }
 
-    /// Takes bytes for a user's call. `FAASM_ENOMEM` when the user or the node holds too many.
+    /// Reserves bytes for a user's call. Fails with `FAASM_ENOMEM` at the user's or the node's
+    /// limit.
     pub fn take(&self, user: &UserAccount, bytes: usize) -> Result<OutputShare, CallError> {
         let (bytes, total) = (bytes as u64, self.all.limit());
         let most = total / USER_PART;
@@ -46,20 +46,20 @@ impl OutputBudget {
         Ok(OutputShare { _all: all, _own: own })
     }
 
-    /// Whether so many more bytes would leave too little of the user's or the node's limit.
+    /// Whether `bytes` more would exceed the spill threshold of the user or the node.
     pub fn is_scarce(&self, user: &UserAccount, bytes: usize) -> bool {
         let (bytes, threshold) = (bytes as u64, self.all.limit() / SPILL_PART);
         user.held.used() + bytes > threshold / USER_PART || self.all.used() + bytes > threshold
     }
 
-    /// Bytes held now.
+    /// The number of bytes in use.
     pub fn held(&self) -> usize {
         self.all.used() as usize
     }
 }
 
 impl OutputShare {
-    /// Wraps bytes so that this share is held until the last copy of them is dropped.
+    /// Attaches this share to `bytes`, so that it is held until their last reference is dropped.
     pub fn around(self, bytes: Bytes) -> Bytes {
         Bytes::from_owner(BudgetLayer { bytes, _share: self })
     }
@@ -78,8 +78,8 @@ impl AsRef<[u8]> for BudgetLayer {
 
 fn too_much(whose: &str, most: u64) -> CallError {
     let detail = format!(
-        "the inputs and outputs that {whose} hold on this node would exceed {most} bytes; await \
-         calls and end sooner, read outputs faster, or pass less"
+        "the inputs and outputs of {whose} on this node would exceed the limit of {most} bytes; \
+         await chained calls and return sooner, read outputs faster, or pass less data"
     );
     CallError::new(Errno::NoMem, detail)
 }

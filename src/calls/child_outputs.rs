@@ -23,7 +23,7 @@ use crate::errno::{CallError, Errno};
 use crate::id::{CallId, Name, NodeId};
 use crate::wire::calls::{CallReply, CallRequest, OutputReader, PayloadKey, PayloadKind};
 
-/// Most parents in one request: 160 kB.
+/// Limits a request to 160 kB.
 const PARENTS_PER_REQUEST: usize = 10_000;
 
 impl Calls {
@@ -32,7 +32,8 @@ impl Calls {
         len > 0 && self.accounts.budget.is_scarce(user, len) && self.node.spill.is_some()
     }
 
-    /// Moves the output of a child to disk. If that fails, the output stays in the returned end.
+    /// Moves the output of a child to disk. If that fails, the output stays in the returned
+    /// outcome.
     pub(super) async fn spill(
         &self,
         spec: &CallSpec,
@@ -63,7 +64,8 @@ impl Calls {
         }
     }
 
-    /// Takes a pinned output over from a node that stops; `Done` once it is kept here.
+    /// Takes over a pinned output from a node that is shutting down. Replies `Done` once it is
+    /// stored here.
     pub fn take_over_pinned(
         self: &Arc<Self>,
         from: NodeId,
@@ -82,7 +84,7 @@ impl Calls {
                 let share = calls.accounts.budget.take(&user, bytes.len()).ok()?;
                 Some(StoredPayload::Memory(share.around(bytes)))
             };
-            // Without capacity the other node is never told that the output is kept.
+            // Without capacity, the takeover is never confirmed to the other node.
             if let Some(payload) = spilled.or_else(in_memory) {
                 calls
                     .payloads
@@ -91,13 +93,13 @@ impl Calls {
         })
     }
 
-    /// Those of the calls that are neither queued nor running on this node.
+    /// Returns those of `calls` that are neither queued nor running on this node.
     pub fn completed_among(&self, mut calls: Vec<CallId>) -> Vec<CallId> {
         self.read(|tree| calls.retain(|call| tree.live(*call).is_none()));
         calls
     }
 
-    /// Releases the pinned outputs of parents that have completed. Never waits.
+    /// Starts a background round that releases the pinned outputs of completed parents.
     pub fn release_outputs(self: &Arc<Self>) {
         let Ok(round) = self.release_round.clone().try_acquire_owned() else { return };
         let readers = self.payloads.readers();
@@ -137,8 +139,12 @@ impl Calls {
     async fn write_to_disk(&self, user: &UserAccount, bytes: Bytes) -> Option<StoredPayload> {
         match self.node.spill.as_ref()?.write(&user.spilled, bytes).await {
             Ok(file) => return Some(StoredPayload::Disk(Arc::new(file))),
-            Err(SpillError::Io(error)) => tracing::warn!(%error, "an output could not be spilled"),
-            Err(error) => tracing::debug!(%error, "an output is not spilled"),
+            Err(SpillError::Io(error)) => {
+                tracing::warn!(%error, "failed to spill an output")
+            }
+            Err(error) => {
+                tracing::debug!(%error, "skipped spilling an output")
+            }
         }
         None
     }
@@ -156,11 +162,9 @@ impl Calls {
     }
 }
 
-/// The error of a child whose output fits neither into memory nor onto the disk.
+/// The error of a child whose output fits neither in memory nor on disk.
 pub(super) fn output_not_kept(memory: &CallError) -> CallError {
-    let detail = format!(
-        "the output could not be spilled to disk (`calls.spill_bytes`), and {}",
-        memory.detail
-    );
+    let detail =
+        format!("failed to spill the output to disk (`calls.spill_bytes`), and {}", memory.detail);
     CallError::new(Errno::NoMem, detail)
 }

@@ -1,4 +1,4 @@
-//! The end of a call, for those who wait for it: set once, seen by all of them.
+//! The outcome of a call, and the write-once cell in which its waiters find it.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -18,17 +18,16 @@ use crate::wire::jobs::RankEnd;
 /// The output or log of a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CallPayload {
-    /// The bytes are in memory here.
+    /// The bytes are in this node's memory.
     Here(Bytes),
-    /// The bytes are still on the node that produced them.
+    /// The bytes are in the payload store of the node that produced them.
     At(PayloadLocation),
 }
 
 impl CallPayload {
-    /// No bytes.
     pub const EMPTY: Self = Self::Here(Bytes::new());
 
-    /// How many of its bytes are in memory here.
+    /// The number of its bytes that are in this node's memory.
     pub fn held(&self) -> usize {
         match self {
             Self::Here(bytes) => bytes.len(),
@@ -36,7 +35,7 @@ impl CallPayload {
         }
     }
 
-    /// The reference that goes into a message, and the bytes that go beside it.
+    /// Returns the reference for a message's head, and the bytes for its body.
     pub fn to_wire(&self) -> (PayloadRef, Bytes) {
         match self {
             Self::Here(bytes) => (PayloadRef::Inline(bytes.len() as u64), bytes.clone()),
@@ -44,7 +43,8 @@ impl CallPayload {
         }
     }
 
-    /// Reads a payload by its reference in a message; `None` when `body` is shorter than that says.
+    /// Takes a payload from the front of a message's body. Returns `None` if `body` is too short,
+    /// or if the reference points into a row.
     pub fn from_wire(kept: &PayloadRef, body: &mut Bytes) -> Option<Self> {
         match *kept {
             PayloadRef::Inline(len) => {
@@ -57,31 +57,27 @@ impl CallPayload {
     }
 }
 
-/// How a call ended.
+/// The outcome of an attempt.
 #[derive(Debug, Clone)]
 pub struct CallEnd {
-    /// The function's own result, or what stopped it.
+    /// The function's return code, or the error that terminated it.
     pub result: Result<u8, CallError>,
-    /// Its output.
     pub output: CallPayload,
-    /// Its log.
     pub log: CallPayload,
-    /// When it was accepted, started and ended.
     pub times: CallTimes,
     /// The node that ran it.
     pub node: NodeId,
-    /// The attempt that ended.
     pub attempt: Attempt,
     /// Whether it is certain that this attempt did not run.
     pub never_began: bool,
-    /// What the call and its descendants did on which node, by function.
+    /// The work of the call and its descendants, by node and function.
     pub work: Vec<FunctionWork>,
-    /// How it left its job, if it was a rank.
+    /// Set if the call was a rank of an MPI job.
     pub rank: Option<RankEnd>,
 }
 
 impl CallEnd {
-    /// The end of an attempt of which nothing is known but this error. It has no times yet.
+    /// The outcome of an attempt of which only the error is known. Its times are unset.
     pub fn failed(node: NodeId, attempt: Attempt, error: CallError) -> Self {
         Self {
             result: Err(error),
@@ -96,12 +92,12 @@ impl CallEnd {
         }
     }
 
-    /// The same for an attempt that did not run.
+    /// The outcome of an attempt that failed before it started.
     pub fn unstarted(node: NodeId, attempt: Attempt, error: CallError) -> Self {
         Self { never_began: true, ..Self::failed(node, attempt, error) }
     }
 
-    /// With the present time, if it has none.
+    /// Sets the times to now, unless they are set.
     pub fn stamped(mut self) -> Self {
         if self.times.ended_us == 0 {
             self.times.ended_us = now_us();
@@ -110,13 +106,12 @@ impl CallEnd {
         self
     }
 
-    /// With an error instead of what the call produced.
+    /// Replaces the result with `error`, and discards the output, the log and the rank's report.
     pub fn replaced_by(self, error: CallError) -> Self {
         let Self { times, never_began, work, .. } = self;
         Self { times, never_began, work, ..Self::failed(self.node, self.attempt, error) }
     }
 
-    /// Its output or its log.
     pub fn payload(&self, kind: PayloadKind) -> &CallPayload {
         match kind {
             PayloadKind::Output => &self.output,
@@ -125,16 +120,15 @@ impl CallEnd {
     }
 }
 
-/// A call, as its maker holds it.
+/// The caller's handle to a call in flight.
 pub struct PendingCall {
-    /// Where its end appears.
     pub completion: Arc<Completion>,
-    /// Only a call without a permit on this node can still be refused.
+    /// Set only for a call without a permit on this node, which can still be rejected.
     pub(super) refused: Option<oneshot::Receiver<CallError>>,
 }
 
 impl PendingCall {
-    /// Waits until some node has the call; an error when none has room.
+    /// Waits until some node has admitted the call. Fails if none has capacity.
     pub fn taken(&mut self) -> impl Future<Output = Result<(), CallError>> + use<> {
         let refused = self.refused.take();
         async move {
@@ -146,7 +140,7 @@ impl PendingCall {
     }
 }
 
-/// Where the end of one call appears. The node that made the call has it.
+/// A write-once cell for the outcome of a call, on its origin node.
 #[derive(Default)]
 pub struct Completion {
     inner: Mutex<CompletionState>,
@@ -155,26 +149,26 @@ pub struct Completion {
 #[derive(Default)]
 struct CompletionState {
     ended: Option<Arc<CallEnd>>,
-    /// The part of the node's budget that the output and log take.
+    /// Accounts for the memory of the output and log.
     _share: Option<OutputShare>,
     wakers: Vec<Waker>,
 }
 
 impl Completion {
-    /// Sets the end. The tree completes each call once.
+    /// Sets the outcome and wakes all waiters.
     pub(super) fn complete(&self, end: CallEnd, share: Option<OutputShare>) {
         let ended =
             CompletionState { ended: Some(Arc::new(end)), _share: share, wakers: Vec::new() };
         let before = std::mem::replace(&mut *self.inner.lock(), ended);
+        debug_assert!(before.ended.is_none(), "a call completed twice");
         before.wakers.into_iter().for_each(Waker::wake);
     }
 
-    /// The end, if it is there.
     pub fn ended(&self) -> Option<Arc<CallEnd>> {
         self.inner.lock().ended.clone()
     }
 
-    /// The end, if it is there; otherwise `waker` is woken when it is.
+    /// Returns the outcome, or registers `waker` to be woken when it is set.
     pub fn poll(&self, waker: &Waker) -> Poll<Arc<CallEnd>> {
         let mut inner = self.inner.lock();
         if let Some(ended) = &inner.ended {
@@ -186,7 +180,6 @@ impl Completion {
         Poll::Pending
     }
 
-    /// Waits for the end.
     pub async fn wait(&self) -> Arc<CallEnd> {
         poll_fn(|cx| self.poll(cx.waker())).await
     }

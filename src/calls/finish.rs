@@ -1,5 +1,5 @@
-//! The way back. A call *finishes* on the node that ran it, is *reported* if another node made it,
-//! and *completes* there.
+//! Delivers the outcome of a call. A call *finishes* on the node that ran it, is *reported* to its
+//! origin if that is another node, and *completes* on its origin.
 
 use std::sync::Arc;
 
@@ -20,11 +20,11 @@ use crate::wire::calls::{
     CallDone, CallMessage, CallTimes, FunctionWork, INLINE_MAX, OutputReader,
 };
 
-/// Most ends that are kept to be reported later: more than a node can have calls.
+/// More than the number of calls that a node can hold.
 const MOST_UNREPORTED: usize = 100_000;
 
 impl Calls {
-    /// The instance of a call has ended, or the last rank of a job.
+    /// Handles the termination of a call's instance, or of the last rank of a job.
     pub fn finish(self: &Arc<Self>, live: &Arc<LiveCall>, outcome: JobOutcome) {
         let node = self.node.me;
         let times = CallTimes { accepted_us: live.accepted_us, ..outcome.times };
@@ -43,17 +43,17 @@ impl Calls {
         let end = CallEnd {
             result: outcome.result,
             output: CallPayload::Here(outcome.output),
-            // What a rank printed is in the log of its job.
+            // A rank's output is in the log of its job.
             log: CallPayload::Here(if rank.is_some() { Bytes::new() } else { outcome.log }),
             times,
             node,
             attempt: live.attempt,
-            // A job that was ended while it waited for room.
+            // True for a job that was aborted while it waited for capacity.
             never_began: times.started_us == 0 && live.control.ended().is_some(),
             work: live.take_work(),
             rank,
         };
-        // A small output for another node leaves with the report.
+        // A small output for another node travels with the report, so it is never spilled here.
         let len = end.output.held();
         let stays = live.caller.is_none() || len > INLINE_MAX;
         match live.output_reader(node) {
@@ -68,9 +68,10 @@ impl Calls {
         }
     }
 
-    /// Returns what a call holds. Nobody hears of its end before its locks are released.
+    /// Releases a call's permits and global locks. The outcome is delivered only after the locks
+    /// are released.
     pub(super) fn release(self: &Arc<Self>, live: &Arc<LiveCall>, end: CallEnd) {
-        tracing::debug!(call = %live.spec.call, result = ?end.result, "a call has ended");
+        tracing::debug!(call = %live.spec.call, result = ?end.result, "call finished");
         if let Some(spans) = &self.node.spans {
             spans.record(spans::ended(live, &end));
         }
@@ -84,14 +85,17 @@ impl Calls {
         };
         let calls = self.clone();
         self.node.spawn(async move {
-            // The panic hook has logged a panic, and the caller must still hear of the end.
+            // The panic hook logs a panic, and the caller must still receive the outcome.
             let _ = crate::actor::catch_panic(released).await;
             calls.handle(finished);
         });
     }
 
-    /// Without a session the result is dropped: the caller may have had the call run elsewhere. It
-    /// is reported as lost later, since nobody else knows that if the same session comes back.
+    /// Sends an outcome to the call's origin.
+    ///
+    /// Without a session the result is discarded, because the origin may have retried the call
+    /// elsewhere. The attempt is reported as lost later: if the same session recovers, the origin
+    /// has no other way to find out.
     #[inline(never)]
     pub(super) fn report(&self, to: NodeId, live: &LiveCall, end: Box<CallEnd>) {
         let lapsed = !self.node.registry.session_is_live();
@@ -127,11 +131,11 @@ impl Calls {
             false => [output_bytes, log_bytes].concat().into(),
         };
         if let Err(error) = self.node.net.send(to, &CallMessage::Done(done), body) {
-            tracing::debug!(call = %live.spec.call, %error, "a result could not be reported");
+            tracing::debug!(call = %live.spec.call, %error, "failed to report a call's result");
         }
     }
 
-    /// Reports the ends that could not be reported without a session.
+    /// Sends the reports that were deferred while this node had no session.
     pub(super) fn report_late(&self) {
         for (node, done) in std::mem::take(&mut *self.unreported.lock()) {
             let done = CallDone { room: self.node.scheduler.room(), ..done };
@@ -139,7 +143,7 @@ impl Calls {
         }
     }
 
-    /// Another node reports the end of a call.
+    /// Handles another node's report of a call's outcome.
     pub fn reported(
         self: &Arc<Self>,
         node: NodeId,
@@ -150,11 +154,12 @@ impl Calls {
         let output = CallPayload::from_wire(&done.output, &mut body);
         let log = CallPayload::from_wire(&done.log, &mut body);
         let (Some(output), Some(log), true) = (output, log, body.is_empty()) else {
-            let why = "its bytes are not as long as it says".to_owned();
-            return Err(MalformedMessage { what: "result of a call", why });
+            let why = "the body does not match its declared length".to_owned();
+            return Err(MalformedMessage { what: "call result", why });
         };
         self.clock.hear(done.clock);
-        // First, since the parent that wakes up may chain the next call at once.
+        // Update the capacity first, because the parent may chain its next call as soon as it
+        // wakes.
         self.node.scheduler.note_room(node, done.room);
         let never_began = times.started_us == 0;
         let end = CallEnd { result, output, log, times, node, attempt, never_began, work, rank };
@@ -174,11 +179,11 @@ impl Calls {
         if let (Some(refusal), Err(error), true) = (maker.refusal, &end.result, end.never_began)
             && matches!(error.code, Errno::Full | Errno::Quota)
         {
-            // The maker may have left.
+            // The caller may have stopped waiting.
             let _ = refusal.send(error.clone());
         }
         let Some(parent) = maker.parent else {
-            // The bytes of a root are bounded with its record.
+            // The output of a root is accounted for with its record.
             drop(spec);
             return maker.completion.complete(end, None);
         };
@@ -208,7 +213,7 @@ impl Calls {
                 completion.complete(end, share);
             });
         }
-        // Its input may be the room that the maker's next call needs.
+        // Free the input before waking the caller, whose next call may need that memory.
         drop(spec);
         completion.complete(end, share);
     }

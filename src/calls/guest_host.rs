@@ -1,5 +1,4 @@
-//! What a running instance asks of its node about calls: the host side of `chain_call` and the
-//! rest. [`CallHost`] documents each method.
+//! The host side of `chain_call` and related imports. [`CallHost`] documents each method.
 
 use std::collections::BTreeMap;
 use std::future::{poll_fn, ready};
@@ -20,18 +19,19 @@ use crate::id::{Attempt, CallId, FunctionKey, Name};
 use crate::instance::guest_clock::UserClock;
 use crate::instance::network::NetworkPolicy;
 use crate::instance::{CallHost, ChainTarget, RankNews};
+use crate::plural::counted;
 use crate::wire::calls::{CallEntry, PayloadKind};
 
 /// A chained call, as its parent knows it.
 type ChildCall = (CallId, Arc<Completion>);
 
-/// The node, as one instance sees it.
+/// The node's interface for one running instance.
 pub(super) struct GuestHost {
     calls: Arc<Calls>,
     live: Arc<LiveCall>,
-    /// By the handles that the function was given.
+    /// Indexed by the handles that were returned to the guest.
     children: Mutex<Vec<ChildCall>>,
-    /// Why the output of a child that succeeded could not be fetched the last time, by handle.
+    /// The last error in fetching the output of a successful child, by handle.
     fetch_errors: Mutex<BTreeMap<u32, CallError>>,
     has_threads: AtomicBool,
 }
@@ -47,7 +47,8 @@ impl GuestHost {
         })
     }
 
-    /// Gives the slot back for a wait, unless other threads of the call may go on.
+    /// Releases the run permit for the duration of a wait, unless the call has other threads that
+    /// may keep running.
     fn pause(&self) -> Option<SlotPause<'_>> {
         (!self.has_threads.load(Ordering::Relaxed)).then(|| SlotPause::begin(&self.live))
     }
@@ -64,11 +65,12 @@ impl GuestHost {
         let Self { calls, live, .. } = self;
         let options = &calls.node.options;
         if live.spec.tree.depth >= options.depth {
-            let detail = format!("a call may have at most {} calls above it", options.depth);
+            let detail = format!("chained calls exceed the depth limit of {}", options.depth);
             return Err(CallError::new(Errno::Limit, detail));
         }
         if self.children.lock().len() >= options.children as usize {
-            let detail = format!("a call may chain at most {} calls", options.children);
+            let most = counted(options.children, "call");
+            let detail = format!("chained call limit exceeded: a call may chain at most {most}");
             return Err(CallError::new(Errno::Limit, detail));
         }
         let (function, start) = match target {
@@ -91,7 +93,7 @@ impl GuestHost {
         Ok((call, calls.make(Arc::new(spec), Attempt(0), permit, Some(live.clone()))))
     }
 
-    /// Waits for the first of these to end; returns its place among them, and its end.
+    /// Waits until one of `children` completes, and returns its index and outcome.
     async fn first_end(
         &self,
         children: &[ChildCall],
@@ -107,7 +109,7 @@ impl GuestHost {
             polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
         });
         match limit {
-            // A wait with a limit is part of no deadlock.
+            // A wait with a timeout cannot be part of a deadlock, so it is not reported.
             Some(limit) => tokio::time::timeout(limit, first).await.map_err(|_| Errno::TimedOut),
             None => {
                 let ids = || children.iter().map(|(call, _)| *call).collect();
@@ -233,7 +235,8 @@ impl CallHost for GuestHost {
     }
 }
 
-/// While this lives, a call waits: it has returned its slot and does not count as running.
+/// Marks a call as blocked until dropped: it has released its run permit and does not count as
+/// running.
 struct SlotPause<'a>(&'a LiveCall);
 
 impl<'a> SlotPause<'a> {

@@ -1,4 +1,4 @@
-//! A call on the node that runs it, and what it holds there.
+//! An attempt on the node that runs it, and the resources that it holds there.
 
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -18,33 +18,34 @@ use crate::scheduler::{RunPermit, SlotPermit};
 use crate::wire::calls::{CallEntry, CallPhase, CallSummary, FunctionWork, OutputReader};
 use crate::wire::jobs::{RankSummary, waited};
 
-/// Names one attempt of a call.
+/// Identifies one attempt of a call.
 pub type AttemptId = (CallId, Attempt);
 
 /// An attempt that was admitted on this node.
 pub struct LiveCall {
-    /// The call.
     pub spec: Arc<CallSpec>,
-    /// Which attempt it is.
     pub attempt: Attempt,
-    /// The node that made it, if that is another one.
+    /// The origin, if it is another node.
     pub caller: Option<Peer>,
     /// Shared with its instance.
     pub control: Arc<CallControl>,
     /// When it was admitted, in microseconds since 1970.
     pub accepted_us: u64,
     pub(super) rank: OnceLock<Arc<dyn RankCall>>,
+    /// Set once the call must report its waits for deadlock detection.
     involved: SetOnce<()>,
+    /// The ancestor list that all its children share.
     above_children: OnceLock<Arc<[CallId]>>,
     held: Mutex<CallResources>,
     work: Mutex<Vec<FunctionWork>>,
     began: OnceLock<Instant>,
 }
 
-/// Returning a slot or a run permit starts other calls, so they are never dropped under the lock.
+/// Releasing a permit can start other calls, so permits are never dropped under the lock.
 struct CallResources {
     phase: CallPhase,
-    /// The scheduler's queue knows calls, not attempts: only this one may take its entry out.
+    /// The scheduler's queue is keyed by call, so only the attempt that enqueued the entry may
+    /// remove it.
     enqueued: bool,
     permit: Option<CallPermit>,
     slot: Option<SlotPermit>,
@@ -75,23 +76,21 @@ impl LiveCall {
         })
     }
 
-    /// Its name.
     pub fn id(&self) -> AttemptId {
         (self.spec.call, self.attempt)
     }
 
-    /// Whether it is queued, runs or has ended.
     pub fn phase(&self) -> CallPhase {
         self.held.lock().phase
     }
 
-    /// Its parent, which may ask for its output; `me` is this node.
+    /// The parent, which may request the output. `me` is this node.
     pub(super) fn output_reader(&self, me: NodeId) -> Option<OutputReader> {
         let node = self.caller.map_or(me, |peer| peer.node);
         self.spec.parent().map(|call| OutputReader { node, call })
     }
 
-    /// A call below this one.
+    /// Builds the spec of a call that this one chains.
     pub fn child_spec(
         &self,
         call: CallId,
@@ -113,7 +112,7 @@ impl LiveCall {
         }
     }
 
-    /// The call is a job, and its ranks start.
+    /// Marks a job as running, once its ranks start.
     pub fn ranks_started(&self) {
         self.held.lock().phase = CallPhase::Running;
         self.control.set_started_us(now_us());
@@ -124,7 +123,7 @@ impl LiveCall {
         self.control.started_us().max(self.accepted_us)
     }
 
-    /// A line of `faasm ps`; `node` is this one.
+    /// Describes the call for `faasm ps`. `node` is this node.
     pub fn summary(&self, node: NodeId) -> CallSummary {
         let sent = self.rank.get().map(|rank| rank.sent()).unwrap_or_default();
         CallSummary {
@@ -148,10 +147,11 @@ impl LiveCall {
         }
     }
 
-    /// Begins to run with this slot; `false` when its function has as many instances as it may.
+    /// Marks the call as running. Returns `false` if its function is at its instance limit.
     pub(super) fn begin(&self, slot: SlotPermit) -> bool {
         let limit = self.spec.entry.limits.instances;
         let mut held = self.held.lock();
+        debug_assert!(held.phase == CallPhase::Queued, "an attempt started twice");
         if !held.permit.as_mut().is_some_and(|it| it.count_instance(&self.spec.book, limit)) {
             drop(held);
             return false;
@@ -162,12 +162,12 @@ impl LiveCall {
         true
     }
 
-    /// Its module is loaded: its run time counts from now.
+    /// Starts the run-time clock, once the module is loaded.
     pub(super) fn instance_started(&self) {
         self.began.get_or_init(clock::now);
     }
 
-    /// A call that waits returns its slot, and needs none to go on.
+    /// A call releases its run permit when it blocks, and does not need one to resume.
     pub(super) fn set_waiting(&self, waiting: bool) {
         let mut held = self.held.lock();
         if let Some(run) = &mut held.run {
@@ -191,12 +191,12 @@ impl LiveCall {
         self.held.lock().slot.take()
     }
 
-    /// For a queued call that moves to another node.
+    /// Takes the permit of a queued call that moves to another node.
     pub(super) fn take_permit(&self) -> Option<CallPermit> {
         self.held.lock().permit.take()
     }
 
-    /// The call has ended: returns its permits.
+    /// Marks the call as done and releases its permits.
     pub(super) fn release(&self) {
         let mut held = self.held.lock();
         held.phase = CallPhase::Done;
@@ -205,7 +205,7 @@ impl LiveCall {
         drop(permits);
     }
 
-    /// Makes its instance end. People who end a rank want to know where it waited.
+    /// Aborts the instance. If a user aborts a rank, the error says where the rank was waiting.
     pub(super) fn stop(&self, reason: EndReason) {
         match (&self.spec.role, self.rank.get()) {
             (CallRole::Rank(seat, _), Some(rank)) if reason.is_by_users() => {
@@ -216,7 +216,7 @@ impl LiveCall {
         }
     }
 
-    /// The reason to end it now, if it has not ended and its time is up.
+    /// Returns the reason to abort the call if it has exceeded its deadline or run time.
     pub(super) fn overdue(&self, now: Instant) -> Option<EndReason> {
         let limit = Duration::from_millis(self.spec.entry.limits.run_ms);
         let reason = match self.began.get() {
@@ -227,9 +227,9 @@ impl LiveCall {
         (self.phase() != CallPhase::Done).then_some(reason)
     }
 
-    /// It has to do with global locks from now on.
+    /// Makes the call report its waits from now on, for deadlock detection.
     pub(super) fn involve(&self) {
-        // It may be involved already.
+        // Tracking may already be enabled.
         let _ = self.involved.set(());
     }
 
@@ -241,17 +241,16 @@ impl LiveCall {
         add_work(&mut self.work.lock(), work);
     }
 
-    /// What it and its ended children did.
+    /// Takes the work totals of this call and its completed children.
     pub(super) fn take_work(&self) -> Vec<FunctionWork> {
         std::mem::take(&mut *self.work.lock())
     }
 }
 
-/// Most rows of work that are kept for a tree. The work of further functions is summed under one
-/// name.
+/// The maximum number of work totals for a tree. Further functions are summed under one name.
 const MAX_WORK_ROWS: usize = 256;
 
-/// Adds rows of work to a sum, by node and function.
+/// Adds `rows` to the totals in `sum`, by node and function.
 fn add_work(sum: &mut Vec<FunctionWork>, rows: &[FunctionWork]) {
     for row in rows {
         let same = |w: &FunctionWork| w.node == row.node && w.function == row.function;

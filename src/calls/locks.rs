@@ -1,9 +1,10 @@
-//! Calls and global locks. A call that waits for another one, which waits for a lock, counts as
-//! waiting for that lock too: so deadlocks are found.
+//! Reports waits between calls, for deadlock detection. A call that awaits a child which waits for
+//! a global lock is treated as waiting for that lock too.
 //!
-//! A call is *involved* when it asks for a lock, or when a call below it waits for one: that call's
-//! node tells the nodes above, once. Only involved calls report for whose end they wait, and only
-//! when the wait takes a while. So a tree that uses no locks pays nothing.
+//! A call's waits are *tracked* once it requests a lock or a descendant waits for one; the
+//! descendant's node notifies the ancestors' nodes, once. Only tracked calls report which children
+//! they await, and only if the wait outlasts a grace period. A tree that uses no locks therefore
+//! has no overhead.
 
 use std::pin::pin;
 use std::sync::Weak;
@@ -16,10 +17,10 @@ use super::tree::TreeEvent;
 use crate::consensus::LockListener;
 use crate::id::CallId;
 
-/// How long a call waits before its wait is reported to the cluster: most waits are over by then.
+/// How long a wait lasts before it is reported. Most waits are shorter.
 const GRACE: Duration = Duration::from_millis(3);
 
-/// A wait that was reported; its end is reported when this is dropped.
+/// Reports the end of a wait when dropped.
 struct ReportedWait<'a>(&'a dyn FunctionRegistry, CallId);
 
 impl Drop for ReportedWait<'_> {
@@ -28,7 +29,7 @@ impl Drop for ReportedWait<'_> {
     }
 }
 
-/// Waits for the end of one of a call's children, and reports the wait if locks depend on it.
+/// Awaits one of a call's children, and reports the wait to the cluster if the call is tracked.
 pub(super) async fn reported<T>(
     registry: &dyn FunctionRegistry,
     live: &LiveCall,
@@ -50,7 +51,7 @@ pub(super) async fn reported<T>(
     wait.await
 }
 
-/// Tells calls what consensus says about their locks.
+/// Forwards lock events from consensus to the call tree.
 pub struct CallLockListener(pub Weak<Calls>);
 
 impl LockListener for CallLockListener {

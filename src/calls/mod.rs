@@ -1,21 +1,22 @@
-//! Calls: what runs, on which node, and how its end gets back to whoever made it.
+//! Runs calls, on this node or another, and delivers their outcomes to their callers.
 //!
-//! [`Calls`] is a handle over the pure [`tree`]: it turns what happens into events and performs the
-//! effects, on the thread where it happened. A call that stays on its node passes no mailbox.
-//! Clients and records are in [`crate::records`], MPI jobs in [`crate::jobs`].
+//! [`Calls`] is the shell around the pure state machine in [`tree`]. It turns what happens on the
+//! node into events and performs the resulting effects on the same thread, so a local call passes
+//! through no mailbox. Root calls and their records are in [`crate::records`], and MPI jobs in
+//! [`crate::jobs`].
 //!
-//! | file | its job |
+//! | File | Purpose |
 //! |---|---|
-//! | [`spec`], [`role`] | what a call is |
-//! | [`tree`] | decides what follows on each event |
-//! | `placing`, `arrival` | the way down: to the scheduler, another node, an instance |
-//! | `finish`, [`completion`] | the way back |
-//! | [`live`], `guest_host`, `locks` | a call on the node that runs it, and what its function asks for |
-//! | [`accounts`], [`budget`] | how many calls and bytes users and functions have here |
-//! | [`payloads`], `output_store`, [`recent_ends`], `spans` | what is kept for later readers |
-//! | `child_outputs`, [`pinned_outputs`], [`spill`] | outputs that are kept for running parents |
-//! | [`session_watch`] | turns time, connections and sessions into events |
-//! | [`ports`] | the rest of the node |
+//! | [`spec`], [`role`] | The description of a call |
+//! | [`tree`] | The state machine that decides the effects of each event |
+//! | `placing`, `arrival` | Dispatch to the scheduler, another node or an instance |
+//! | `finish`, [`completion`] | Delivery of the outcome |
+//! | [`live`], `guest_host`, `locks` | An attempt on the node that runs it, and its host calls |
+//! | [`accounts`], [`budget`] | Per-user and per-function limits on calls and bytes |
+//! | [`payloads`], `output_store`, [`recent_ends`], `spans` | Data retained for later readers |
+//! | `child_outputs`, [`pinned_outputs`], [`spill`] | Outputs retained for running parents |
+//! | [`session_watch`] | Events from timers, connections and sessions |
+//! | [`ports`] | Interfaces to the rest of the node |
 
 pub mod accounts;
 mod arrival;
@@ -63,28 +64,27 @@ use recent_ends::RecentEnds;
 use role::JobPort;
 use tree::{CallTree, CancelScope, TreeEffect, TreeEvent};
 
-/// The shortest deadline of a tree whose request names none; see [`default_deadline`].
+/// The minimum of [`default_deadline`].
 pub const DEFAULT_DEADLINE: Duration = Duration::from_secs(300);
-/// The longest deadline a request may ask for.
+/// The longest deadline that a request may specify.
 pub const MAX_DEADLINE: Duration = Duration::from_secs(24 * 3600);
 
-/// The deadline of a tree whose request names none: its root function may use all of its run time.
+/// The deadline of a tree whose request has no timeout: long enough for the root function to use
+/// its whole run time.
 pub fn default_deadline(limits: &FunctionLimits) -> Duration {
     Duration::from_millis(limits.run_ms).clamp(DEFAULT_DEADLINE, MAX_DEADLINE)
 }
 
-/// The calls of a node.
+/// The handle to this node's calls.
 pub struct Calls {
-    /// The rest of the node.
     pub node: Arc<CallPorts>,
-    /// What users and functions have here.
     pub accounts: CallAccounts,
     /// Outputs and logs that are too large for a message.
     pub payloads: Arc<KeptPayloads>,
-    /// How chained calls ended.
+    /// The outcomes of recent chained calls.
     pub recent: Mutex<RecentEnds>,
     tree: Mutex<CallTree>,
-    /// Ends of other nodes' calls that could not be reported while this node had no session.
+    /// Reports to other nodes that were deferred because this node had no session.
     unreported: Mutex<Vec<(NodeId, CallDone)>>,
     /// Allows one round of [`Self::release_outputs`] at a time.
     release_round: Arc<Semaphore>,
@@ -95,7 +95,6 @@ pub struct Calls {
 }
 
 impl Calls {
-    /// A node without calls.
     pub fn new(node: Arc<CallPorts>) -> Arc<Self> {
         Arc::new(Self {
             accounts: CallAccounts::new(node.clone()),
@@ -112,18 +111,18 @@ impl Calls {
         })
     }
 
-    /// Names who runs MPI jobs. The first one stays.
+    /// Registers the component that runs MPI jobs. Only the first registration takes effect.
     pub fn set_jobs(&self, jobs: Weak<dyn JobPort>) {
         self.jobs.get_or_init(|| jobs);
     }
 
-    /// Takes an event, and does what follows from it. Never waits.
+    /// Applies an event to the call tree and performs its effects. Never blocks.
     ///
-    /// A guest that chains a call is in here twice, on its own stack, whose pages it keeps while it waits. So what that
-    /// does not need is not inlined.
+    /// A guest that chains a call enters this function twice on its own stack, whose pages stay
+    /// resident while it waits. Effects that chaining does not need are therefore not inlined.
     pub fn handle(self: &Arc<Self>, event: TreeEvent) {
         let now = clock::now();
-        // The tree is unlocked before the effects: they cause further events.
+        // Effects cause further events, so the lock is released before they are performed.
         let effects = self.tree.lock().apply(event, now);
         for effect in effects {
             match effect {
@@ -156,17 +155,17 @@ impl Calls {
         }
     }
 
-    /// Looks at the tree. All calls of the node wait meanwhile.
+    /// Reads the tree under its lock, which blocks all other calls on the node.
     pub fn read<T>(&self, look: impl FnOnce(&CallTree) -> T) -> T {
         look(&self.tree.lock())
     }
 
-    /// A call that is queued or runs here.
+    /// Returns the attempt of a call that is queued or running on this node.
     pub fn live(&self, call: CallId) -> Option<Arc<LiveCall>> {
         self.read(|tree| tree.live(call).cloned())
     }
 
-    /// Cancels calls that are here or were sent from here.
+    /// Cancels the calls in `scope` that are on this node or were sent from it.
     pub fn cancel_here(self: &Arc<Self>, scope: CancelScope) {
         self.handle(TreeEvent::Cancel(scope, EndReason::Cancelled));
     }
@@ -177,15 +176,15 @@ impl Calls {
         self.node.tell_all(&CallMessage::CancelTree(root, u32::MAX));
     }
 
-    /// Cancels a chained call if this node made or runs it, and all below it on all nodes.
+    /// Cancels a chained call if it originated or runs here, and its descendants on all nodes.
     pub fn cancel_branch(self: &Arc<Self>, call: CallId) {
         self.cancel_here(CancelScope::Attempts((call, Attempt(u32::MAX))));
         self.cancel_here(CancelScope::Below(call));
         self.node.tell_all(&CallMessage::CancelBelow(call));
     }
 
-    /// Ends a tree here whose root gets another home after this term. Returns whether none of it is
-    /// left, and its locks are released.
+    /// Aborts a durable call's attempts up to `fencing_token` on this node, and rejects any that
+    /// arrive later. Returns whether all of them have terminated and released their locks.
     pub fn clear(self: &Arc<Self>, root: CallId, term: u32) -> bool {
         self.handle(TreeEvent::Overtaken(root, term));
         self.read(|tree| !tree.hosted().any(|live| live.spec.tree.is_of(root, term)))

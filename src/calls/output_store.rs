@@ -1,4 +1,4 @@
-//! Bytes that are kept for a while, bounded in age and size. Pure; time is passed in.
+//! A cache of outputs and logs, bounded by age and size. Pure: the time is passed in.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::hash::Hash;
@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-/// Byte strings by key. When they are too many, the oldest of the user with the most bytes go
-/// first.
+/// When the store is full, it evicts the oldest entry of the user with the most bytes.
 #[derive(Debug)]
 pub struct OutputStore<K> {
     age: Duration,
@@ -18,7 +17,7 @@ pub struct OutputStore<K> {
     users: BTreeMap<Arc<str>, UserOutputs<K>>,
 }
 
-/// What is kept for one user, the oldest first.
+/// The entries of one user, oldest first.
 #[derive(Debug)]
 struct UserOutputs<K> {
     bytes: usize,
@@ -26,12 +25,11 @@ struct UserOutputs<K> {
 }
 
 impl<K: Copy + Eq + Hash> OutputStore<K> {
-    /// Keeps for `age`, and `most` bytes at most.
     pub fn new(age: Duration, most: usize) -> Self {
         Self { age, most, bytes: 0, by_key: HashMap::new(), users: BTreeMap::new() }
     }
 
-    /// Keeps a user's bytes, and drops older ones to make room.
+    /// Stores a user's bytes, and evicts older entries if necessary.
     pub fn keep(&mut self, user: &str, key: K, bytes: Bytes, now: Instant) {
         let user: Arc<str> = user.into();
         let new = || UserOutputs { bytes: 0, order: VecDeque::new() };
@@ -48,12 +46,11 @@ impl<K: Copy + Eq + Hash> OutputStore<K> {
         self.trim(now);
     }
 
-    /// The bytes, if they are still here.
     pub fn get(&self, key: K) -> Option<Bytes> {
         self.by_key.get(&key).map(|(_, bytes)| bytes.clone())
     }
 
-    /// User, key and length of all that is kept, the oldest first.
+    /// Returns the user, key and length of every entry, oldest first.
     pub fn entries(&self) -> Vec<(Arc<str>, K, usize)> {
         let mut all: Vec<_> = self.users.values().flat_map(|own| &own.order).collect();
         all.sort_by_key(|(at, _)| *at);
@@ -62,7 +59,7 @@ impl<K: Copy + Eq + Hash> OutputStore<K> {
         all.into_iter().filter_map(|(_, key)| entry(*key)).collect()
     }
 
-    /// Forgets what is too old or too much.
+    /// Evicts entries that exceed the age or size limit.
     pub fn trim(&mut self, now: Instant) {
         let (age, by_key) = (self.age, &mut self.by_key);
         for (user, own) in &mut self.users {
@@ -81,10 +78,10 @@ impl<K: Copy + Eq + Hash> OutputStore<K> {
 }
 
 impl<K: Copy + Eq + Hash> UserOutputs<K> {
-    /// Drops a user's oldest bytes; returns how many they were.
+    /// Evicts the user's oldest entry and returns its size.
     fn forget(&mut self, user: &str, by_key: &mut HashMap<K, (Arc<str>, Bytes)>) -> usize {
         let Some((_, key)) = self.order.pop_front() else { return 0 };
-        // The key may name another user's bytes by now.
+        // Another user may have overwritten the key.
         if by_key.get(&key).is_none_or(|(of, _)| **of != *user) {
             return 0;
         }

@@ -1,5 +1,5 @@
-//! Outputs and logs that are too large for a message. They stay on the node that made them until
-//! somebody asks; a node that stops hands them to others.
+//! Outputs and logs that are too large for a message. They stay on the node that produced them and
+//! are fetched on demand. A node that shuts down hands them over to other nodes.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -23,21 +23,21 @@ use crate::wire::calls::{
 use crate::wire::function::FunctionLimits;
 use crate::{clock, rendezvous};
 
-/// How long a node that stops may take to hand over.
+/// How long the handover at shutdown may take.
 const HAND_OVER: Duration = Duration::from_secs(5);
-/// Payloads that a node hands over, or takes over, at the same time.
+/// The number of payloads that a node hands over, or takes over, concurrently.
 const AT_ONCE: usize = 4;
-/// How many nodes may have taken a payload over: the first by rendezvous hashing of its call.
+/// The number of nodes that may take over a payload: the first by rendezvous hashing of its call.
 const HEIRS: usize = 3;
 
-/// The large payloads on a node.
+/// The large payloads on this node.
 pub struct KeptPayloads {
     node: Arc<CallPorts>,
-    /// Those that are evicted by age and size.
+    /// Payloads that are evicted by age and size.
     store: Mutex<OutputStore<PayloadKey>>,
-    /// Those that running parents may ask for.
+    /// Outputs that running parents may still request.
     pinned: Mutex<PinnedOutputs>,
-    /// Those that are on their way from a node that stops.
+    /// Payloads that are being fetched from a node that is shutting down.
     arriving: Mutex<HashSet<PayloadKey>>,
 }
 
@@ -52,12 +52,12 @@ impl KeptPayloads {
         })
     }
 
-    /// Most bytes that are kept.
+    /// The size limit of the evictable payloads, in bytes.
     pub fn capacity(&self) -> u64 {
         self.node.options.record_bytes as u64 / 2
     }
 
-    /// Output and log of a call as a message names them, each with the bytes that go beside it.
+    /// Returns the reference and the inline bytes of a call's output and log.
     pub fn to_wire(&self, spec: &CallSpec, end: &CallEnd) -> [(PayloadRef, Bytes); 2] {
         [PayloadKind::Output, PayloadKind::Log].map(|kind| {
             let key = PayloadKey { call: spec.call, attempt: end.attempt, kind };
@@ -65,7 +65,7 @@ impl KeptPayloads {
         })
     }
 
-    /// Keeps bytes here if they are too large for a message, which then names this node instead.
+    /// Stores a payload here if it is too large for a message, and returns its location instead.
     pub fn keep_large(&self, user: &str, key: PayloadKey, payload: &CallPayload) -> CallPayload {
         match payload {
             CallPayload::Here(bytes) if bytes.len() > INLINE_MAX => {
@@ -89,7 +89,7 @@ impl KeptPayloads {
     }
 
     pub(super) fn release(&self, reader: OutputReader) {
-        // They are freed after the lock is released.
+        // Free the outputs after the lock is released.
         let released = self.pinned.lock().release(reader);
         drop(released);
     }
@@ -103,7 +103,7 @@ impl KeptPayloads {
         })
     }
 
-    /// The bytes of a payload, from wherever they are.
+    /// Returns the bytes of a payload: from this node, the node that produced it, or a successor.
     pub async fn get(
         &self,
         call: CallId,
@@ -116,12 +116,13 @@ impl KeptPayloads {
             CallPayload::At(at) => *at,
         };
         if len > FunctionLimits::MAX_OUTPUT {
-            return Err(CallError::new(Errno::TooBig, "the output is larger than allowed"));
+            return Err(CallError::new(Errno::TooBig, "the output exceeds the size limit"));
         }
         let key = PayloadKey { call, attempt, kind };
         let here = || self.here(key).filter(|stored| stored.size() as u64 == len);
         let heirs = self.heirs(call).into_iter().filter(|heir| *heir != node);
-        let mut why = (node == self.node.me).then(|| "they were kept long enough".to_owned());
+        let expired = || "the data has expired".to_owned();
+        let mut why = (node == self.node.me).then(expired);
         for from in [node].into_iter().chain(heirs).filter(|from| *from != self.node.me) {
             if here().is_some() {
                 break;
@@ -136,15 +137,15 @@ impl KeptPayloads {
                 Ok(bytes) => return Ok(bytes),
                 Err(error) => error.to_string(),
             },
-            None => why.unwrap_or_default(),
+            None => why.unwrap_or_else(expired),
         };
-        let detail = format!("the {len} bytes kept by {node} cannot be had: {why}");
+        let detail = format!("failed to fetch {len} bytes of output from node {node}: {why}");
         Err(CallError::new(Errno::HostLost, detail))
     }
 
-    /// Hands what is kept here to other nodes: the outputs that parents on other nodes may ask for,
-    /// then the rest, the newest first. A payload counts as handed over when the other node says
-    /// that it keeps it.
+    /// Hands the payloads over to other nodes: first the outputs that remote parents may request,
+    /// then the rest, newest first. A handover is complete when the other node confirms that it has
+    /// stored the payload.
     pub async fn hand_over(&self) {
         let until = clock::now() + HAND_OVER;
         let mut requests = Vec::new();
@@ -165,12 +166,13 @@ impl KeptPayloads {
                     return;
                 }
             }
-            tracing::debug!(%call, "no node takes over the output or log of a call");
+            tracing::debug!(%call, "failed to hand over a call's output or log to another node");
         });
         handed.await;
     }
 
-    /// Takes a payload over from a node that stops; `Done` once it is kept here.
+    /// Takes over a payload from a node that is shutting down. Replies `Done` once it is stored
+    /// here.
     pub fn take_over(
         self: &Arc<Self>,
         from: NodeId,
@@ -187,7 +189,8 @@ impl KeptPayloads {
         })
     }
 
-    /// Fetches a payload in the background and passes it to `keep`; `Done` once it is kept here.
+    /// Fetches a payload in the background and passes it to `keep`. Replies `Done` once it is
+    /// stored here.
     pub(super) fn fetch_for_take_over<F: Future<Output = ()> + Send>(
         self: &Arc<Self>,
         from: NodeId,

@@ -9,17 +9,14 @@ use super::spill::SpillFile;
 use crate::id::{CallId, NodeId};
 use crate::wire::calls::{OutputReader, PayloadKey};
 
-/// Bytes that a node keeps.
+/// An input, output or log on this node.
 #[derive(Debug, Clone)]
 pub enum StoredPayload {
-    /// In memory.
     Memory(Bytes),
-    /// In a spill file.
     Disk(Arc<SpillFile>),
 }
 
 impl StoredPayload {
-    /// The number of bytes.
     pub fn size(&self) -> usize {
         match self {
             Self::Memory(bytes) => bytes.len(),
@@ -27,7 +24,6 @@ impl StoredPayload {
         }
     }
 
-    /// The bytes.
     pub async fn read(self) -> std::io::Result<Bytes> {
         match self {
             Self::Memory(bytes) => Ok(bytes),
@@ -39,11 +35,9 @@ impl StoredPayload {
 /// An output that is never evicted.
 #[derive(Debug, Clone)]
 pub struct PinnedOutput {
-    /// The user of the call.
     pub user: String,
-    /// Who may still ask for it.
+    /// The parent that may still request it.
     pub reader: OutputReader,
-    /// The bytes.
     pub payload: StoredPayload,
 }
 
@@ -62,7 +56,6 @@ impl PinnedOutputs {
         self.by_key.insert(key, output);
     }
 
-    /// The bytes of an output.
     pub fn get(&self, key: PayloadKey) -> Option<StoredPayload> {
         self.by_key.get(&key).map(|output| output.payload.clone())
     }

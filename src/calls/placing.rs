@@ -1,4 +1,4 @@
-//! The way down: a call runs here at once, here when a slot is free, or on another node.
+//! Dispatches a call: it runs here at once, waits here for a run permit, or goes to another node.
 
 use std::sync::Arc;
 
@@ -22,7 +22,8 @@ use crate::scheduler::{RemotePermit, SlotPermit, StartPlace, WaitingStart};
 use crate::wire::calls::{CallMessage, INLINE_MAX};
 
 impl Calls {
-    /// Makes a call, with what [`permit`](super::accounts::CallAccounts::permit) returned for it.
+    /// Creates a call. `permit` is the result of
+    /// [`acquire_permit`](super::accounts::CallAccounts::acquire_permit).
     pub fn make(
         self: &Arc<Self>,
         spec: Arc<CallSpec>,
@@ -63,7 +64,7 @@ impl Calls {
         });
     }
 
-    /// Where a call starts; `None` when it stays here without a slot.
+    /// Chooses where a call starts. Returns `None` if it stays here without a run permit.
     fn choose(&self, call: &mut UnplacedCall) -> Result<Option<StartPlace>, CallError> {
         let spec = &call.spec;
         let scheduler = &self.node.scheduler;
@@ -102,7 +103,7 @@ impl Calls {
         self.handle(TreeEvent::Routed(call, route, remote));
     }
 
-    /// A large input stays here until the other node has room for it and asks.
+    /// Sends an attempt to a node. A large input stays here until that node fetches it.
     #[inline(never)]
     pub(super) fn send(
         self: &Arc<Self>,
@@ -111,7 +112,7 @@ impl Calls {
         attempt: Attempt,
         may_queue: bool,
     ) {
-        tracing::debug!(call = %spec.call, root = %spec.tree.root, to = %node, "a call is sent");
+        tracing::debug!(call = %spec.call, root = %spec.tree.root, to = %node, "sending call");
         let start = CallMessage::Start(spec.to_wire(attempt, self.clock.told(), may_queue));
         let input = if spec.input.len() <= INLINE_MAX { spec.input.clone() } else { Bytes::new() };
         if let Err(error) = self.node.net.send(node, &start, input) {
@@ -155,18 +156,18 @@ impl Calls {
                 }
             }),
         };
-        // The permit of a rank counts its instance already.
+        // A rank's reserved permit already counts as an instance of its function.
         let instances = if is_rank { u32::MAX } else { spec.entry.limits.instances };
         live.set_enqueued();
         if !self.node.scheduler.enqueue(waiting, instances) {
             self.finish_unstarted(live, self.accounts.queue_full());
         } else if let Some(reason) = live.control.ended() {
-            // It was stopped before it was in the queue.
+            // The call was aborted before it entered the queue.
             self.dequeue(live, reason.error());
         }
     }
 
-    /// Ends a call with this error if it is still in the queue.
+    /// Fails a call with `error` if it is still queued.
     pub(super) fn dequeue(self: &Arc<Self>, live: &Arc<LiveCall>, error: CallError) {
         if live.is_queued() && self.node.scheduler.take_queued(live.spec.call).is_some() {
             self.finish_unstarted(live, error);
@@ -192,7 +193,7 @@ impl Calls {
             function = %spec.key,
             attempt = live.attempt.0,
         );
-        span.in_scope(|| tracing::debug!("a call starts"));
+        span.in_scope(|| tracing::debug!("starting call"));
         let calls = self.clone();
         let ended = live.clone();
         let mut job = FunctionJob {

@@ -1,5 +1,5 @@
-//! What calls need of the rest of the node, as traits: whole clusters of calls also run in one
-//! process, on a network and instances that the tests make up.
+//! The interfaces that calls need from the rest of the node. They are traits, so that the
+//! simulation can run a whole cluster in one process.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,18 +25,18 @@ use crate::state::access::StateSpace;
 use crate::wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
 use crate::wire::function::FunctionEntry;
 
-/// How long another node may take to answer about a call.
+/// How long another node may take to respond to a request about a call.
 pub const ASK_TIME: Duration = Duration::from_secs(3);
-/// Pause before a node that was not done is asked again: the first, and the longest.
+/// The initial and maximum pause after a `NotYet` reply.
 const ASK_AGAIN: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
 
-/// The way to other nodes.
+/// Messaging between nodes.
 pub trait CallTransport: Send + Sync {
-    /// Who is up.
+    /// Subscribes to the connection status of all peers.
     fn peers(&self) -> watch::Receiver<Arc<PeerTable>>;
-    /// Queues a message; never waits.
+    /// Queues a message without blocking.
     fn send(&self, to: NodeId, message: &CallMessage, body: Bytes) -> Result<(), SendError>;
-    /// Asks, and waits for the answer.
+    /// Sends a request and waits for the reply.
     fn request(
         &self,
         to: NodeId,
@@ -44,7 +44,7 @@ pub trait CallTransport: Send + Sync {
         body: Bytes,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<(CallReply, Bytes), RequestError>>;
-    /// Fetches `len` bytes, on a stream of their own.
+    /// Fetches `len` bytes on a separate stream.
     fn fetch(
         &self,
         from: NodeId,
@@ -54,72 +54,61 @@ pub trait CallTransport: Send + Sync {
     ) -> BoxFuture<'_, Result<Bytes, String>>;
 }
 
-/// What the cluster has agreed on.
+/// This node's view of the replicated cluster state, which may lag behind the leader's.
 pub trait FunctionRegistry: Send + Sync {
-    /// A function.
     fn function(&self, key: &FunctionKey) -> Option<Arc<FunctionEntry>>;
     /// Whether this node may start calls.
     fn session_is_live(&self) -> bool;
-    /// The nodes with a live session, as far as this node has heard.
+    /// The nodes with a live session.
     fn sessions(&self) -> BTreeMap<NodeId, Incarnation>;
-    /// The nodes that may keep records: those with a live session, but not those that drain, unless
-    /// all do.
+    /// The nodes that may store records: those with a live session, except draining ones unless all
+    /// are draining.
     fn keepers(&self) -> BTreeSet<NodeId>;
-    /// The log index that opened this node's session, while that is live.
+    /// The log index that opened this node's session, if the session is live.
     fn own_session(&self) -> Option<u64>;
-    /// The log index that opened a node's session, as far as this node has heard.
+    /// The log index that opened a node's current session.
     fn session_of(&self, node: NodeId) -> Option<u64>;
-    /// Whether a node's session that this log index opened is over, as far as this node has heard.
+    /// Whether the session that log index `opened` opened is known to have ended.
     fn session_is_over(&self, node: NodeId, opened: u64) -> bool;
-    /// Calls of a user that may live on a node at once; 0 means no limit of its own.
+    /// The maximum number of a user's live calls per node; 0 means no quota.
     fn running_quota(&self, user: &Name) -> u32;
-    /// A call waits for the end of one of these.
+    /// Reports that a call is waiting for one of `children`, for deadlock detection.
     fn awaits(&self, call: CallId, children: Vec<CallId>);
-    /// It does not any more.
+    /// Reports that the wait has ended.
     fn resumes(&self, call: CallId);
-    /// Releases the locks of a call that has ended; `None` when it never asked for any.
+    /// Releases the global locks of a finished call. Returns `None` if it never requested any.
     fn end_locks(&self, call: CallId) -> Option<BoxFuture<'static, ()>>;
-    /// Where the calls of a user may connect to.
+    /// The addresses that a user's calls may connect to.
     fn network(&self, user: &Name) -> NetworkPolicy;
-    /// When a user was made, in milliseconds since 1970; 0 for one that nobody made.
+    /// When a user was created, in milliseconds since 1970; 0 for an unknown user.
     fn user_since(&self, user: &Name) -> u64;
 }
 
-/// Where calls run.
+/// Runs instances.
 pub trait InstanceHost: Send + Sync {
-    /// How many there can be at once.
+    /// The maximum number of concurrent instances.
     fn capacity(&self) -> usize;
-    /// Runs one; `job.done` is called exactly once.
+    /// Runs a task, and calls its completion callback exactly once.
     fn run(&self, job: FunctionJob);
 }
 
-/// The node around the calls.
+/// Everything that calls use from their node.
 pub struct CallPorts {
-    /// This node.
     pub me: NodeId,
-    /// Which of its lives.
     pub incarnation: Incarnation,
-    /// Its settings.
     pub options: CallOptions,
-    /// Placement.
     pub scheduler: Scheduler,
-    /// The way to other nodes.
     pub net: Arc<dyn CallTransport>,
-    /// What the cluster has agreed on.
     pub registry: Arc<dyn FunctionRegistry>,
-    /// Where calls run.
     pub instances: Arc<dyn InstanceHost>,
-    /// The state for those that run here, if there is any.
+    /// `None` in simulations, as are `files`, `spans` and `spill`.
     pub state: Option<Arc<dyn StateSpace>>,
-    /// The files for those that run here, if there are any.
     pub files: Option<Arc<dyn FileTrees>>,
-    /// Where calls that end here leave their spans, if anywhere.
+    /// Receives the span of each call that finishes here.
     pub spans: Option<Arc<SpanLog>>,
-    /// Where outputs go that do not fit into memory, if anywhere.
+    /// Holds the outputs that do not fit in memory.
     pub spill: Option<SpillDirectory>,
-    /// Runs tasks.
     pub spawner: Box<dyn Fn(BoxFuture<'static, ()>) + Send + Sync>,
-    /// Draws random numbers.
     pub random: Box<dyn Fn() -> u128 + Send + Sync>,
 }
 
@@ -129,38 +118,36 @@ impl CallPorts {
         (self.spawner)(Box::pin(task));
     }
 
-    /// A random number.
     pub fn draw(&self) -> u128 {
         (self.random)()
     }
 
-    /// The other nodes.
     pub fn peers(&self) -> Arc<PeerTable> {
         self.net.peers().borrow().clone()
     }
 
-    /// Those that are connected.
+    /// The peers that are currently connected.
     pub fn connected(&self) -> BTreeMap<NodeId, Peer> {
         self.peers().iter().filter_map(|(node, status)| Some((*node, status.up?))).collect()
     }
 
-    /// Sends a message without a body. If it is lost, so is the connection, and both nodes react to
-    /// that; or the deadline of the call does.
+    /// Sends a message without a body. Errors are ignored: a message is lost only with its
+    /// connection, which both nodes react to, and the call's deadline covers any other case.
     pub fn tell(&self, node: NodeId, message: &CallMessage) {
         let _ = self.net.send(node, message, Bytes::new());
     }
 
-    /// Sends it to all connected nodes.
+    /// Sends a message to all connected nodes.
     pub fn tell_all(&self, message: &CallMessage) {
         self.connected().into_keys().for_each(|node| self.tell(node, message));
     }
 
-    /// Asks a node; `None` when it does not answer within [`ASK_TIME`].
+    /// Sends a request. Returns `None` if it fails or takes longer than [`ASK_TIME`].
     pub async fn ask(&self, node: NodeId, request: CallRequest) -> Option<(CallReply, Bytes)> {
         self.net.request(node, request, Bytes::new(), clock::now() + ASK_TIME).await.ok()
     }
 
-    /// Asks all connected nodes; returns the answers that came.
+    /// Sends a request to all connected nodes, and returns the replies that arrive.
     pub async fn ask_all(&self, request: &CallRequest) -> Vec<(NodeId, CallReply, Bytes)> {
         let asks = self.connected().into_keys().map(|node| async move {
             let (reply, body) = self.ask(node, request.clone()).await?;
@@ -169,7 +156,8 @@ impl CallPorts {
         join_all(asks).await.into_iter().flatten().collect()
     }
 
-    /// Asks a node as long as it answers `NotYet`. Returns whether it said `Done` in time.
+    /// Repeats a request while the node replies `NotYet`. Returns whether it replied `Done` before
+    /// the deadline.
     pub async fn insist(
         &self,
         node: NodeId,
@@ -187,10 +175,10 @@ impl CallPorts {
     }
 }
 
-/// The error of a node that has no session with the cluster.
 pub fn no_session() -> CallError {
     CallError::new(
         Errno::Unavailable,
-        "this node has no session with a majority of the cluster and starts no calls until it has",
+        "this node has no session with a majority of the cluster and cannot start calls; try \
+         again, or use another node",
     )
 }

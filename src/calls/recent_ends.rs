@@ -1,4 +1,5 @@
-//! How chained calls ended, for people who ask by an id. Bounded. Pure; time is passed in.
+//! A bounded history of the outcomes of chained calls, for lookups by id. Pure: the time is passed
+//! in.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -9,43 +10,39 @@ use super::completion::{CallEnd, CallPayload};
 use super::spec::CallSpec;
 use crate::id::{CallId, FunctionKey, Name};
 
-/// Most chained calls whose end is remembered.
 const RECENT: usize = 20_000;
-/// Logs of remembered calls, longest and in total, in bytes.
+/// Each log is truncated to this size.
 const RECENT_LOG: usize = 4 << 10;
 const RECENT_LOGS: usize = 16 << 20;
 
-/// How a chained call ended, for people who ask by its id.
+/// The outcome of a chained call, with the metadata that its record needs.
 #[derive(Debug, Clone)]
 pub struct ChainedEnd {
-    /// The call.
     pub call: CallId,
-    /// Its function.
     pub key: FunctionKey,
-    /// Its parent.
     pub parent: Option<CallId>,
-    /// How it ended, without its output.
+    /// Has no output.
     pub ended: CallEnd,
     /// W3C trace id of its tree.
     pub trace: u128,
     at: Instant,
 }
 
-/// The ends of chained calls, the newest [`RECENT`]. Each call adds one and few are asked for, so
-/// they are searched: a map would miss the cache twice a call.
+/// The outcomes of the latest chained calls. Every call adds one and lookups are rare, so they are
+/// searched linearly: a map would cost two cache misses per call.
 #[derive(Debug, Default)]
 pub struct RecentEnds {
     ends: VecDeque<ChainedEnd>,
-    /// Their ids, close together.
+    /// The ids of the same entries, stored compactly for the search.
     calls: VecDeque<CallId>,
     logs: usize,
 }
 
 impl RecentEnds {
-    /// Remembers an end, without its output: only the parent can ask for that, and has it.
+    /// Adds an outcome without its output, which only the parent can request and already has.
     pub fn push(&mut self, spec: &CallSpec, ended: &CallEnd, now: Instant) {
         let log = match &ended.log {
-            // Copied, since a slice would keep all of the buffer.
+            // Copy, because a slice would keep the whole buffer alive.
             CallPayload::Here(log) => {
                 CallPayload::Here(Bytes::copy_from_slice(&log[..log.len().min(RECENT_LOG)]))
             }
@@ -78,14 +75,13 @@ impl RecentEnds {
         self.ends.push_back(end);
     }
 
-    /// Forgets the calls of a user.
     pub fn forget_user(&mut self, user: &Name) {
         self.ends.retain(|end| end.key.user != *user);
         self.calls = self.ends.iter().map(|end| end.call).collect();
         self.logs = self.ends.iter().map(|end| end.ended.log.held()).sum();
     }
 
-    /// How a call ended last, if that is remembered and not older than `age`.
+    /// Returns the latest outcome of a call, unless it is older than `max_age`.
     pub fn get(&self, call: CallId, age: Duration, now: Instant) -> Option<&ChainedEnd> {
         let end = self.ends.get(self.calls.iter().rposition(|known| *known == call)?)?;
         (now.saturating_duration_since(end.at) < age).then_some(end)

@@ -1,4 +1,4 @@
-//! Calls that are MPI jobs or their ranks, and what [`crate::jobs`] does for them.
+//! Calls that are MPI jobs or ranks, and the traits through which [`crate::jobs`] serves them.
 
 use std::sync::Arc;
 
@@ -14,23 +14,20 @@ use crate::instance::{FunctionJob, RankNews};
 use crate::wire::jobs::{JobRecord, RankEnd, SentTraffic};
 use crate::wire::mpi::RankSeat;
 
-/// What kind of call it is.
 pub enum CallRole {
-    /// A call of a function.
+    /// An ordinary function call.
     Plain,
-    /// An MPI job. It runs no instance, and stays on the node that made it.
+    /// An MPI job. It runs no instance, and stays on its origin node.
     Job(Arc<dyn JobCall>),
-    /// A rank of one, with the ticket of the permit that is reserved for it.
+    /// A rank of a job, with the ticket of its reserved permit.
     Rank(RankSeat, u64),
 }
 
 impl CallRole {
-    /// Whether it is a rank.
     pub fn is_rank(&self) -> bool {
         matches!(self, Self::Rank(..))
     }
 
-    /// The job, if it is one.
     pub fn job(&self) -> Option<&Arc<dyn JobCall>> {
         match self {
             Self::Job(job) => Some(job),
@@ -39,13 +36,13 @@ impl CallRole {
     }
 }
 
-/// The jobs of a node.
+/// The interface of a node's job manager.
 pub trait JobPort: Send + Sync {
-    /// The role of a chained call that is a job of so many ranks.
+    /// Creates the role of a chained call that is a job with `ranks` ranks.
     fn chained(self: Arc<Self>, spec: &CallSpec, ranks: u32) -> Result<CallRole, CallError>;
-    /// Takes a permit that the launcher on a node has reserved here.
+    /// Takes a permit that the job's launcher has reserved on this node.
     fn reserved(&self, by: NodeId, seat: &RankSeat, ticket: u64) -> Result<CallPermit, CallError>;
-    /// Gives an instance what it needs to be a rank of the job that `launcher` runs.
+    /// Attaches a task to its job's MPI world and file tree.
     fn seat(
         self: Arc<Self>,
         launcher: NodeId,
@@ -54,28 +51,28 @@ pub trait JobPort: Send + Sync {
     ) -> Result<Arc<dyn RankCall>, CallError>;
 }
 
-/// One job.
+/// A job on its launcher.
 pub trait JobCall: Send + Sync {
-    /// Runs it, and passes its end to [`Calls::finish`](super::Calls::finish).
+    /// Runs the job, and passes its outcome to [`Calls::finish`](super::Calls::finish).
     fn launch(self: Arc<Self>, live: Arc<LiveCall>);
-    /// What it waits for, or its size.
+    /// A status line for users: what the job is waiting for, or its size.
     fn note(&self) -> String;
-    /// What its record says.
+    /// The job's part of its call record.
     fn record(&self) -> JobRecord;
 }
 
-/// One rank that runs here.
+/// A rank that runs on this node.
 pub trait RankCall: Send + Sync {
-    /// It has printed something.
+    /// Forwards text that the rank has printed to its launcher.
     fn wrote(self: Arc<Self>, text: &[u8]);
-    /// Waits for its job's stdin from this byte on; empty at the end.
+    /// Waits for the job's stdin from `offset` on. Returns no bytes at end of file.
     fn stdin(&self, at: u64) -> BoxFuture<'_, Bytes>;
-    /// It has reached a point that matters for how its job ends.
+    /// Records an event that affects the job's outcome.
     fn news(&self, news: RankNews);
-    /// The call of MPI in which it waits, if it does.
+    /// The MPI function in which the rank is blocked, if any.
     fn waits_in(&self) -> Option<&'static str>;
-    /// What it has sent to other ranks.
+    /// The traffic that it has sent to other ranks.
     fn sent(&self) -> Vec<SentTraffic>;
-    /// It has ended: passes on what it printed last, and returns how it left its job.
+    /// Flushes the output of a terminated rank, and returns its final report.
     fn end(self: Arc<Self>) -> RankEnd;
 }

@@ -1,4 +1,4 @@
-//! Turns what changes around the calls into events: time, connections and sessions.
+//! Turns timer ticks and changes of connections and sessions into events for the call tree.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,13 +10,13 @@ use crate::id::{Incarnation, NodeId};
 use crate::instance::EndReason;
 use crate::net::Peer;
 
-/// With more calls than this, deadlines are looked at only every so many ticks.
+/// With more calls than this, deadlines are checked only every [`MANY_EVERY`] ticks.
 const FEW: usize = 1_000;
 const MANY_EVERY: u64 = 5;
-/// Sessions, and calls that wait for certain nodes, are looked at every so many ticks.
+/// The interval between checks of sessions and of calls that are pinned to nodes.
 const LOOK_EVERY: u64 = 10;
 
-/// What was seen last.
+/// The connections and sessions at the last check.
 pub struct SessionWatch {
     calls: Arc<Calls>,
     links: BTreeMap<NodeId, Peer>,
@@ -25,18 +25,18 @@ pub struct SessionWatch {
 }
 
 impl SessionWatch {
-    /// Begins to watch.
     pub fn new(calls: Arc<Calls>) -> Self {
         Self { links: calls.node.connected(), calls, sessions: BTreeMap::new(), own_session: None }
     }
 
-    /// Connections have changed. Returns the nodes that lost one, and those that have a new one.
+    /// Handles a change of connections. Returns the nodes that lost a connection, and those that
+    /// have a new one.
     pub fn peers_changed(&mut self) -> (Vec<NodeId>, Vec<NodeId>) {
         let before = std::mem::replace(&mut self.links, self.calls.node.connected());
         let differs = |node: &NodeId| before.get(node) != self.links.get(node);
         let lost: Vec<_> = before.keys().copied().filter(differs).collect();
         for node in &lost {
-            tracing::info!(peer = %node, "a node was lost; its calls end or run again");
+            tracing::info!(peer = %node, "peer lost; its calls will fail or be retried");
             self.calls.node.scheduler.lost(*node);
             let next = self.links.get(node).map(|peer| peer.link);
             self.calls.handle(TreeEvent::Disconnected(*node, next));
@@ -44,7 +44,7 @@ impl SessionWatch {
         (lost, self.links.keys().copied().filter(differs).collect())
     }
 
-    /// A little time has passed, for the `ticks`-th time.
+    /// Performs the periodic checks. `ticks` is the number of ticks so far.
     pub fn tick(&mut self, ticks: u64) {
         let calls = &self.calls;
         calls.handle(TreeEvent::ConfirmDue);
@@ -53,7 +53,7 @@ impl SessionWatch {
         }
         let before = std::mem::replace(&mut self.own_session, calls.node.registry.own_session());
         if before.is_some() && before != self.own_session {
-            tracing::warn!("this node's session lapsed; its calls and those of other nodes end");
+            tracing::warn!("session lapsed; aborting root calls and calls from other nodes");
             calls.handle(TreeEvent::Cancel(CancelScope::FromPeers, EndReason::SessionLapsed));
             calls.handle(TreeEvent::AbandonRoots(EndReason::SessionLapsed));
         }
@@ -66,7 +66,7 @@ impl SessionWatch {
         }
     }
 
-    /// Forgets what is old, and sets the gauges.
+    /// Removes idle accounts and expired payloads, and updates the gauges.
     pub fn housekeeping(&self) {
         self.calls.accounts.trim();
         self.calls.payloads.trim();
@@ -75,19 +75,20 @@ impl SessionWatch {
         metrics::gauge!(names::OUTGOING).set(sent as f64);
     }
 
-    /// Ends queued calls that may only run on nodes that are down.
+    /// Fails queued calls that are pinned to nodes which are all down.
     fn end_stranded(&self) {
         let stranded = self.calls.node.scheduler.stranded(&|node| self.links.contains_key(&node));
         for live in stranded.into_iter().filter_map(|call| self.calls.live(call)) {
             let named: Vec<_> = live.spec.needs.pin.iter().map(NodeId::to_string).collect();
             let detail =
-                format!("none of the nodes the call is pinned to is up: {}", named.join(", "));
+                format!("all nodes that the call is pinned to are down: {}", named.join(", "));
             self.calls.dequeue(&live, CallError::new(Errno::Unavailable, detail));
         }
     }
 
-    /// A node without a session runs nothing, though it may be connected. Its next session may
-    /// begin so soon that nobody sees the gap.
+    /// Detects the end of sessions to which calls were sent. A node without a session runs nothing,
+    /// even if it is still connected. Session ids are compared, because the next session may begin
+    /// before any check sees the gap.
     fn look_at_sessions(&mut self) {
         let registry = &self.calls.node.registry;
         let before = std::mem::replace(&mut self.sessions, registry.sessions());
@@ -99,7 +100,7 @@ impl SessionWatch {
                 None => before.contains_key(&node) && !self.sessions.contains_key(&node),
             };
             if is_over {
-                tracing::info!(peer = %node, "a node's session ended; its calls end or run again");
+                tracing::info!(peer = %node, "peer session ended; failing or retrying its calls");
                 self.calls.handle(TreeEvent::SessionOver(node, session));
             }
         }

@@ -9,7 +9,6 @@ use crate::wire::calls::{CallPhase, CallTimes};
 use crate::wire::monitor::SpanQuery;
 use crate::wire::mpi::RankSeat;
 
-/// The span of a call that ended here.
 pub(super) fn ended(live: &LiveCall, end: &CallEnd) -> CallSpan {
     let sent = end.rank.as_ref().map_or(&[][..], |rank| &rank.sent);
     let span = span_of(live, |seat| SpanRole::rank(seat, sent, None));

@@ -1,4 +1,4 @@
-//! What a call is, wherever it runs: its function, input, tree and needs.
+//! The description of a call: its function, input, position in its tree, and requirements.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -18,18 +18,17 @@ use crate::instance::CallDescription;
 use crate::scheduler::{CallNeeds, FunctionBook};
 use crate::wire::calls::{CallEntry, StartCall, TreeContext};
 
-/// What all calls of a tree share, but for the depth.
+/// The context that a call inherits from its parent. Only the depth differs within a tree.
 #[derive(Debug, Clone, Copy)]
 pub struct TreeSpec {
-    /// The call at the root.
     pub root: CallId,
-    /// The node that answers for it.
+    /// The node that is responsible for the root.
     pub home: NodeId,
-    /// Counts the homes of an accepted call; 0 for others.
+    /// Increases with each coordinator of a durable call; 0 for other calls.
     pub term: u32,
-    /// When the tree ends.
+    /// When all calls of the tree are aborted.
     pub deadline: Instant,
-    /// Calls above this one.
+    /// The number of ancestors.
     pub depth: u32,
     /// W3C trace id.
     pub trace: u128,
@@ -38,7 +37,7 @@ pub struct TreeSpec {
 }
 
 impl TreeSpec {
-    /// Whether it is the tree of this root, and began in this term or before.
+    /// Whether this is the tree of `root`, with a token no greater than `fencing_token`.
     pub fn is_of(&self, root: CallId, term: u32) -> bool {
         self.root == root && self.term <= term
     }
@@ -53,22 +52,18 @@ pub trait AttemptLog: Send + Sync {
 
 /// One call in its tree. Dereferences to its description, which its instance shares.
 pub struct CallSpec {
-    /// What to run.
     pub description: Arc<CallDescription>,
-    /// The live instances of its function here.
+    /// Counts its function's instances on this node.
     pub book: Arc<FunctionBook>,
-    /// Its user's account here.
     pub user: Arc<UserAccount>,
-    /// What the input takes of the node's budget, unless it is part of the parent's.
+    /// Accounts for the memory of the input, unless that is part of the parent's.
     pub share: Option<OutputShare>,
-    /// Its tree.
     pub tree: TreeSpec,
-    /// The calls between the root and this one, its parent last; none at the root and right below
-    /// it.
+    /// The calls between the root and this one, with the parent last. Empty for the root and its
+    /// children.
     pub above: Arc<[CallId]>,
-    /// What it needs of a node.
+    /// The requirements for placement.
     pub needs: CallNeeds,
-    /// What it is.
     pub role: CallRole,
     /// Where retries are recorded; only the root of a durable call has one, on its coordinator.
     pub attempt_log: Option<Arc<dyn AttemptLog>>,
@@ -83,7 +78,7 @@ impl Deref for CallSpec {
 }
 
 impl CallSpec {
-    /// A plain call that is placed as its function says.
+    /// Creates an ordinary call with its function's placement options.
     pub fn new(
         description: CallDescription,
         book: Arc<FunctionBook>,
@@ -105,7 +100,7 @@ impl CallSpec {
         }
     }
 
-    /// The call that another node sent, with room for all of its input.
+    /// Builds the spec of a call that another node sent, and reserves memory for its whole input.
     pub(super) fn from_wire(
         accounts: &CallAccounts,
         key: FunctionKey,
@@ -133,7 +128,7 @@ impl CallSpec {
         LocalFunction { key: self.key.clone(), entry: self.entry.clone(), book: self.book.clone() }
     }
 
-    /// Whether its function has as many instances here as it may.
+    /// Whether its function has reached its instance limit on this node.
     pub(super) fn is_at_limit(&self) -> bool {
         self.book.live() >= self.entry.limits.instances as usize
     }
@@ -146,7 +141,7 @@ impl CallSpec {
         }
     }
 
-    /// The call that chained it; none of a root.
+    /// The call that chained this one; `None` for a root.
     pub fn parent(&self) -> Option<CallId> {
         let root = (self.tree.depth > 0).then_some(self.tree.root);
         self.above.last().copied().or(root)
@@ -160,7 +155,7 @@ impl CallSpec {
         }
     }
 
-    /// The message that asks another node to run it.
+    /// Builds the message that starts an attempt on another node.
     pub fn to_wire(&self, attempt: Attempt, clock: u64, may_queue: bool) -> StartCall {
         let entry = &self.entry;
         StartCall {

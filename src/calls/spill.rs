@@ -1,5 +1,5 @@
-//! Temporary files for outputs that must be kept and do not fit into memory. They do not outlive the
-//! process, so they are never synchronised.
+//! Temporary files for outputs that must be kept but do not fit in memory. They do not outlive the
+//! process, so they are never synced to disk.
 
 use std::io;
 use std::path::PathBuf;
@@ -11,23 +11,22 @@ use tokio::runtime::Handle;
 
 use crate::budget::{ByteBudget, ByteShare};
 
-/// One user may fill the limit divided by this, so that others have capacity.
+/// One user may use at most half of the limit, which leaves capacity for the others.
 const USER_PART: u64 = 2;
-/// A file counts as at least this many bytes: a block of the file system.
+/// File sizes are rounded up to this, the size of a file system block.
 const BLOCK: u64 = 4 << 10;
-/// Spilling leaves a tenth of the disk to the logs of Raft and the state, but at most this.
+/// Spilling leaves a tenth of the disk free for the Raft and shard logs, up to this many bytes.
 const MAX_RESERVE: u64 = 4 << 30;
 
 /// Why bytes were not spilled.
 #[derive(Debug, thiserror::Error)]
 pub enum SpillError {
     /// The node or the user has spilled as much as the setting allows.
-    #[error("the limit `calls.spill_bytes` is reached")]
+    #[error("the `calls.spill_bytes` limit has been reached")]
     Limit,
     /// The disk has only its reserve left.
     #[error("the disk is nearly full")]
     DiskFull,
-    /// The file could not be written.
     #[error("{0}")]
     Io(#[from] io::Error),
 }
@@ -60,7 +59,7 @@ impl SpillDirectory {
         Ok(Self { path, budget: ByteBudget::new(limit), runtime, files_created: AtomicU64::new(0) })
     }
 
-    /// Writes bytes to a new file; `user` counts what their user has spilled.
+    /// Writes bytes to a new file. `user` counts the bytes that their user has spilled.
     pub async fn write(
         &self,
         user: &Arc<ByteBudget>,
@@ -91,18 +90,16 @@ impl SpillDirectory {
 }
 
 impl SpillFile {
-    /// The number of bytes.
     pub fn size(&self) -> usize {
         self.len
     }
 
-    /// Reads all bytes.
     pub async fn read(self: Arc<Self>) -> io::Result<Bytes> {
         let read = self.runtime.clone().spawn_blocking(move || {
             let bytes = std::fs::read(&self.path)?;
             match bytes.len() == self.len {
                 true => Ok(bytes.into()),
-                false => Err(io::Error::other("the spill file has changed its size")),
+                false => Err(io::Error::other("the spill file has an unexpected size")),
             }
         });
         read.await.map_err(io::Error::other)?
@@ -114,7 +111,7 @@ impl Drop for SpillFile {
         let path = std::mem::take(&mut self.path);
         self.runtime.spawn_blocking(move || match std::fs::remove_file(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                tracing::warn!(path = %path.display(), %error, "a spill file could not be deleted");
+                tracing::warn!(path = %path.display(), %error, "failed to delete a spill file");
             }
             _ => {}
         });

@@ -1,4 +1,4 @@
-//! From the ends of ranks to the end of their job. Pure.
+//! Derives the outcome of a job from the outcomes of its ranks. Pure.
 
 use std::collections::BTreeMap;
 
@@ -6,49 +6,50 @@ use crate::errno::{CallError, Errno};
 use crate::id::NodeId;
 use crate::wire::jobs::{JobAbort, JobTraffic, RankEnd, SentTraffic};
 
-/// Up to so many ranks the record has traffic by pairs of them, above by pairs of nodes.
+/// Up to this many ranks, traffic is recorded per pair of ranks; above it, per pair of nodes.
 const BY_RANK: usize = 32;
-/// Most pairs in a record; those with the most bytes are kept.
+/// If there are more pairs, the record keeps those with the most bytes.
 const PAIRS: usize = 1024;
-/// Most ranks that are named where many did the same.
+/// The maximum number of ranks that a message lists for one MPI function.
 const NAMED: usize = 8;
 
-/// How a rank ended badly.
+/// How a rank failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum RankFault {
-    /// With this code, in order.
+    /// It exited normally with a nonzero code.
     Code(u8),
-    /// With this code, and without `MPI_Finalize`.
+    /// It exited with this code without calling `MPI_Finalize`.
     Unfinished(u8),
-    /// It was stopped.
+    /// It trapped, was aborted, or was lost.
     Stopped(CallError),
 }
 
-/// The ends of a job's ranks so far.
+/// The outcomes of a job's ranks so far.
 #[derive(Debug)]
 pub struct EndTally {
     nodes: Vec<NodeId>,
-    /// The first that ended badly by itself; and those that the others bore.
+    /// The first rank whose own failure determines the job's outcome.
     first: Option<(u32, RankFault)>,
+    /// Failures after which the other ranks continued, because the job handles errors itself.
     borne: Vec<(u32, RankFault)>,
-    /// A rank that is left dealt with the failures of others.
+    /// A surviving rank handled the failures of others.
     dealt: bool,
     aborted: Option<JobAbort>,
     ending: bool,
     sent: BTreeMap<(u64, u64), (u64, u64)>,
 }
 
-/// What is to be done after a rank ended.
+/// What the launcher does after a rank has terminated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AfterRankEnd {
-    /// The others run on.
+    /// Let the other ranks continue.
     RunOn,
-    /// The others are about to end.
+    /// Terminate the job.
     End,
 }
 
 impl EndTally {
-    /// For ranks on these nodes.
+    /// `nodes` has the node of each rank.
     pub fn new(nodes: &[NodeId]) -> Self {
         Self {
             nodes: nodes.to_vec(),
@@ -61,12 +62,14 @@ impl EndTally {
         }
     }
 
-    /// The ranks that are left are ended: what comes of them says nothing of the job.
+    /// Records that the launcher is aborting the remaining ranks, whose outcomes are then not
+    /// failures.
     pub fn ends(&mut self) {
         self.ending = true;
     }
 
-    /// A rank ended. `tolerant`: the others bear it if it was stopped or left without a word.
+    /// Adds the outcome of a rank. If `tolerant`, the job survives a rank that fails or exits
+    /// without `MPI_Finalize`.
     pub fn ended(
         &mut self,
         rank: u32,
@@ -83,7 +86,7 @@ impl EndTally {
         }
         if let Some(aborted) = &end.aborted {
             let known = self.aborted.get_or_insert_with(|| aborted.clone());
-            // It ended since another one did, or gave the code itself.
+            // The rank terminated because of another rank, or called `MPI_Abort` itself.
             let led = matches!(result, Err(error) if error.detail.starts_with(&aborted.why));
             if led || (known.code.is_some() && !end.finalized) {
                 return AfterRankEnd::End;
@@ -102,7 +105,7 @@ impl EndTally {
                 self.first.get_or_insert((rank, fault));
                 AfterRankEnd::RunOn
             }
-            // The time is up for all.
+            // The deadline applies to all ranks.
             RankFault::Stopped(CallError { code: Errno::TimedOut, .. }) => {
                 self.first.get_or_insert((rank, fault));
                 AfterRankEnd::End
@@ -118,7 +121,7 @@ impl EndTally {
         }
     }
 
-    /// What the others ended for may be heard after them.
+    /// Records the cause of an abort, whose report may arrive after those of the ranks it aborted.
     fn explain(&mut self, rank: u32, result: &Result<u8, CallError>, end: &RankEnd) {
         let Some(aborted) = self.aborted.as_ref().filter(|_| !self.knows_why()) else { return };
         let fault = match result {
@@ -131,13 +134,13 @@ impl EndTally {
         self.first = Some((rank, fault));
     }
 
-    /// Whether it is known which rank made the others end.
+    /// Whether it is known which rank caused the job to terminate.
     pub fn knows_why(&self) -> bool {
         self.fault().is_some() || self.code().is_some()
     }
 
-    /// Whether the job failed since a node was lost, and so may be tried again: also when a rank
-    /// failed of which nobody heard how.
+    /// Whether the job failed because a node was lost, and so may be retried. This includes an
+    /// abort whose cause was never reported.
     pub fn lost_a_node(&self) -> bool {
         match self.fault() {
             Some((_, RankFault::Stopped(error))) => error.code == Errno::HostLost,
@@ -146,18 +149,18 @@ impl EndTally {
         }
     }
 
-    /// Whether a rank was the first to hear that the job's time is up.
+    /// Whether the first failure was a rank that reached the job's deadline.
     pub fn is_late(&self) -> bool {
         let late = |error: &CallError| error.code == Errno::TimedOut;
         matches!(&self.first, Some((_, RankFault::Stopped(error))) if late(error))
     }
 
-    /// The code that a rank aborted the job with.
+    /// The code that a rank passed to `MPI_Abort`.
     fn code(&self) -> Option<i32> {
         self.aborted.as_ref().and_then(|aborted| aborted.code)
     }
 
-    /// The job's result, once all ranks have ended.
+    /// The job's result, once all ranks have terminated.
     pub fn result(&self) -> Result<u8, CallError> {
         if let Some(code) = self.code() {
             return Ok(code.to_le_bytes()[0]);
@@ -167,7 +170,7 @@ impl EndTally {
             (None, Some(aborted)) => Err(CallError::new(Errno::HostLost, &aborted.why)),
             (Some((_, RankFault::Code(code))), _) => Ok(*code),
             (Some((rank, RankFault::Unfinished(0))), _) => {
-                let detail = format!("rank {rank} ended without MPI_Finalize");
+                let detail = format!("rank {rank} exited without MPI_Finalize");
                 Err(CallError::new(Errno::Failed, detail))
             }
             (Some((_, RankFault::Unfinished(code))), _) => Ok(*code),
@@ -177,14 +180,14 @@ impl EndTally {
         }
     }
 
-    /// What decides. What was borne does not count if those who were left dealt with it: that they heard
-    /// an error, and perhaps did not look at it, is not enough.
+    /// The failure that determines the outcome. Tolerated failures do not count if a surviving rank
+    /// handled them. Merely receiving an error, which it may have ignored, is not enough.
     fn fault(&self) -> Option<&(u32, RankFault)> {
         let counts = |_: &&(u32, RankFault)| !self.dealt || self.aborted.is_some();
         self.first.as_ref().or_else(|| self.borne.first().filter(counts))
     }
 
-    /// Why it failed, for people; empty when it did not.
+    /// Describes the failure for users; empty if the job succeeded.
     pub fn says(&self) -> String {
         match (self.code(), self.fault(), &self.aborted) {
             (None, Some((rank, fault)), _) => self.describe(*rank, fault),
@@ -194,10 +197,12 @@ impl EndTally {
     }
 
     fn describe(&self, rank: u32, fault: &RankFault) -> String {
-        let node = self.nodes.get(rank as usize).copied().unwrap_or(NodeId(0));
+        let node = self.nodes[rank as usize];
         let what = match fault {
-            RankFault::Code(code) => format!("ended with {code}"),
-            RankFault::Unfinished(code) => format!("ended with {code}, without MPI_Finalize"),
+            RankFault::Code(code) => format!("exited with code {code}"),
+            RankFault::Unfinished(code) => {
+                format!("exited with code {code} without MPI_Finalize")
+            }
             RankFault::Stopped(error) => format!("failed: {error}"),
         };
         format!("rank {rank} on {node} {what}")
@@ -224,7 +229,7 @@ impl EndTally {
         self.nodes.get(rank as usize).map_or(0, |node| node.0)
     }
 
-    /// Who sent how much to whom, and whether by nodes.
+    /// Returns the traffic per pair, and whether the pairs are nodes instead of ranks.
     pub fn traffic(&self) -> (Vec<JobTraffic>, bool) {
         let row = |(&(from, to), &(messages, bytes))| JobTraffic { from, to, messages, bytes };
         let mut rows: Vec<_> = self.sent.iter().map(row).collect();
@@ -237,7 +242,8 @@ impl EndTally {
     }
 }
 
-/// Where ranks were when they were ended, from what their errors say: those of one call together.
+/// Summarises where aborted ranks were waiting, grouped by MPI function. Parses the suffix that
+/// [`waited`](crate::wire::jobs::waited) adds to their errors.
 pub fn where_waited<'e>(ends: impl Iterator<Item = (u32, &'e CallError)>) -> String {
     let mut calls: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
     for (rank, error) in ends {
@@ -308,7 +314,7 @@ mod tests {
             }
             assert_eq!((tally.result(), tally.says()), (Ok(3), "rank 1 did it".to_owned()));
         }
-        // What a program cannot return is cut as the exit code of a process is.
+        // The code is truncated to 8 bits, like the exit code of a process.
         let mut tally = EndTally::new(&NODES);
         tally.ended(1, &lost(), Some(&end(false, Some(Some(258)))), false);
         assert_eq!(tally.result(), Ok(2));
@@ -345,7 +351,7 @@ mod tests {
             assert_eq!(tally.lost_a_node(), result == lost());
             assert_eq!(tally.result().unwrap_err().detail, says);
         }
-        // Of a job that is ended for something else it explains nothing.
+        // A late failure is not the cause if the job was aborted for another reason.
         let mut tally = EndTally::new(&NODES);
         tally.ends();
         tally.ended(1, &lost(), None, false);
@@ -373,7 +379,7 @@ mod tests {
         let mut tally = EndTally::new(&NODES);
         assert_eq!(tally.ended(0, &Ok(0), Some(&end(false, None)), false), AfterRankEnd::End);
         assert_eq!(tally.result().unwrap_err().code, Errno::Failed);
-        // One that never called MPI_Init is no part of it.
+        // A rank that never called MPI_Init is exempt.
         let mut tally = EndTally::new(&NODES);
         let never = RankEnd::default();
         assert_eq!(tally.ended(0, &Ok(0), Some(&never), false), AfterRankEnd::RunOn);
@@ -389,18 +395,18 @@ mod tests {
         let mut tally = EndTally::new(&NODES);
         assert_eq!(tally.ended(1, &lost(), None, true), AfterRankEnd::RunOn);
         tally.ended(0, &Ok(0), Some(&end(true, None)), true);
-        assert_eq!(tally.result().unwrap_err().code, Errno::HostLost, "nobody dealt with it");
+        assert_eq!(tally.result().unwrap_err().code, Errno::HostLost, "no rank handled it");
         assert!(tally.lost_a_node() && tally.says().contains("rank 1 on n2 failed"));
         let deals = RankEnd { dealt: true, ..end(true, None) };
         tally.ended(2, &Ok(0), Some(&deals), true);
         assert_eq!((tally.result(), tally.says()), (Ok(0), String::new()));
-        // Nobody is left who did.
+        // No rank survives to handle the failures.
         let mut tally = EndTally::new(&NODES);
         (0..3).for_each(|rank| {
             assert_eq!(tally.ended(rank, &lost(), None, true), AfterRankEnd::RunOn)
         });
         assert_eq!(tally.result().unwrap_err().code, Errno::HostLost);
-        // Nobody bears that the time is up.
+        // A timeout is never tolerated.
         let late = || Err(CallError::new(Errno::TimedOut, "too late"));
         let mut tally = EndTally::new(&NODES);
         assert_eq!(tally.ended(1, &late(), None, true), AfterRankEnd::End);

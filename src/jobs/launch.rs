@@ -1,4 +1,4 @@
-//! The launcher of a job: from the queue to the end of its last rank.
+//! The launcher, which drives a job from the queue until its last rank has terminated.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -23,24 +23,25 @@ use crate::errno::{CallError, Errno};
 use crate::files::{FileError, JobResults};
 use crate::id::{Attempt, CallId};
 use crate::instance::{CallControl, EndReason, JobOutcome};
+use crate::plural::counted;
 use crate::wire::bundle;
 use crate::wire::calls::{CallEntry, CallTimes, PayloadKind};
 use crate::wire::mpi::RankSeat;
 
-/// How long ranks may take to end by themselves once one has failed.
+/// How long ranks may take to terminate by themselves after a failure or the deadline.
 const BY_THEMSELVES: Duration = Duration::from_millis(500);
-/// How much later than others this node may hear why: a lost node is silent for 3 s to each.
+/// How much later than other nodes the launcher may learn the cause of a failure. Each node takes
+/// up to 3 s to detect a lost peer.
 const WHY: Duration = Duration::from_secs(3);
-/// How long it may take to gather what ranks left, which begins when the job's time may be up.
+/// How long collecting the ranks' output and files may take. It may start after the job's deadline.
 const GATHERING: Duration = Duration::from_secs(120);
-/// How long the files of a job are kept for which its output has no room.
+/// How long a job's files are kept if they do not all fit in its output.
 const KEPT: Duration = Duration::from_secs(600);
-/// Files that are named in the log where some do not come back; the output has more of them.
+/// The maximum number of omitted files that the log lists. The output lists more.
 const NAMED: usize = 10;
-/// How long ranks that were ended may take to be over.
+/// How long aborted ranks may take to terminate.
 const ENDING: Duration = Duration::from_secs(4);
 
-/// A rank that was started.
 struct StartedRank {
     rank: u32,
     call: CallId,
@@ -53,19 +54,19 @@ impl StartedRank {
     }
 }
 
-/// Runs one job. Dropping it ends the job's call, whatever happened.
+/// Runs one job. Dropping it finishes the job's call, even after a panic.
 pub(super) struct JobLauncher {
     calls: Arc<Calls>,
     run: Arc<JobRun>,
     live: Arc<LiveCall>,
-    /// The job's result and output, once there are some.
+    /// The job's result and output, once known.
     end: Option<(Result<u8, CallError>, Bytes)>,
 }
 
 impl Drop for JobLauncher {
     fn drop(&mut self) {
         let (result, output) = self.end.take().unwrap_or_else(|| {
-            let detail = "the runtime failed while it launched this job; the node's log says more";
+            let detail = "internal error while launching the job; see the node's log";
             (Err(CallError::new(Errno::Failed, detail)), Bytes::new())
         });
         let Self { calls, run, live, .. } = self;
@@ -89,11 +90,12 @@ impl JobLauncher {
         });
     }
 
-    /// Runs the job, again with fresh ranks when a node was lost and the function says so. Returns
-    /// its result and its output, which is what its ranks left, however they ended.
+    /// Runs the job, and retries it with fresh ranks if a node is lost and the function has
+    /// retries. Returns its result and its output, which is collected even if ranks failed.
     async fn tries(&self) -> (Result<u8, CallError>, Bytes) {
         let Self { run, live, .. } = self;
-        // With the term in it, so that another home's ranks and files are never taken for these.
+        // The attempt number includes the fencing token, so that these ranks and files are distinct
+        // from those of another coordinator.
         let mut epoch = live.attempt.0;
         loop {
             let files = match JobFiles::give(&live.spec, run, epoch).await {
@@ -111,35 +113,35 @@ impl JobLauncher {
             let ranks = self.start_ranks(epoch, &room);
             let stopped = self.watch_ranks(&ranks).await;
             drop(room);
-            let late = || run.tally(|tally| tally.is_late()).unwrap_or(false);
+            let late = || run.tally(|tally| tally.is_late());
             if let Some(reason) = stopped.or_else(|| late().then_some(EndReason::TimedOut)) {
                 let error = Err(stopped_error(reason, &ranks));
                 return self.left_by(&ranks, files, error).await;
             }
-            let lost = run.tally(|tally| tally.lost_a_node()).unwrap_or(false);
-            let says = run.tally(|tally| tally.says()).unwrap_or_default();
+            let lost = run.tally(|tally| tally.lost_a_node());
+            let says = run.tally(|tally| tally.says());
             let has_retries = Attempt(epoch).tries() < live.spec.entry.options.retries;
-            // What rank 0 has read of stdin is gone.
+            // Stdin that rank 0 has consumed cannot be replayed.
             let may_retry = lost
                 && has_retries
                 && run.typed.lock().is_whole()
                 && live.control.ended().is_none();
             if may_retry && live.spec.record_retry(Attempt(epoch + 1)).await {
                 epoch += 1;
-                run.output.says(&format!("{says}: the job is tried again"));
+                run.output.says(&format!("{says}; retrying the job"));
                 continue;
             }
             if !says.is_empty() {
                 run.output.says(&says);
                 run.says(says);
             }
-            let result = run.tally(|tally| tally.result()).unwrap_or(Ok(0));
+            let result = run.tally(|tally| tally.result());
             return self.left_by(&ranks, files, result).await;
         }
     }
 
-    /// The end of a job: its result with what the ranks left, also those that were ended. If some of that
-    /// cannot be had, it is named there, and a job that did well failed.
+    /// Collects the output and files of the ranks, including aborted ones. If they cannot be
+    /// fetched, a job that succeeded fails.
     async fn left_by(
         &self,
         ranks: &[StartedRank],
@@ -159,14 +161,14 @@ impl JobLauncher {
             }
         }
         let Some(files) = files else { return (result, output) };
-        // More than is kept of a call would be gone before anybody asks for it.
+        // A larger output would be evicted from the payload store before anyone could request it.
         let most = live.spec.entry.limits.output.min(calls.payloads.capacity());
         let left = tokio::time::timeout_at(clock::at(until), files.results(output, most)).await;
         match left.unwrap_or(Err(FileError::Unavailable)) {
             Ok(JobResults { output, left_out, .. }) => {
                 if !left_out.is_empty() {
                     run.output.says(&says_left(&left_out));
-                    // Whoever started the job can fetch them one by one.
+                    // Keep the files, so that the client can fetch them individually.
                     calls.node.spawn(async move {
                         tokio::time::sleep(KEPT).await;
                         drop(files);
@@ -175,17 +177,17 @@ impl JobLauncher {
                 (result, output)
             }
             Err(error) => {
-                let why = format!("what the ranks wrote is lost: {error}");
+                let why = format!("failed to collect the files that the ranks wrote: {error}");
                 run.output.says(&why);
                 (result.and(Err(CallError::new(Errno::Unavailable, why))), Bytes::new())
             }
         }
     }
 
-    /// Makes a call for each rank, on the node that has reserved its place.
+    /// Creates a call for each rank, on the node that has reserved its permit.
     fn start_ranks(&self, epoch: u32, room: &ReservedRoom<'_>) -> Vec<StartedRank> {
         let job = &self.live.spec;
-        // Files are in the tree of the job. Of the rest, only rank 0 gets stdin.
+        // The input's files are in the job's tree. Only rank 0 gets its stdin.
         let inputs = [true, false].map(|is_first| bundle::without_files(&job.input, is_first));
         let start = |rank| {
             let call = CallId(self.calls.node.draw());
@@ -201,8 +203,8 @@ impl JobLauncher {
         (0..self.run.gang.ranks).map(start).collect()
     }
 
-    /// Waits until all ranks have ended. When one has failed, or the job is to end, those that do
-    /// not end by themselves are ended. Why, if somebody ends the job.
+    /// Waits until all ranks have terminated. After a failure or an abort of the job, ranks that do
+    /// not terminate by themselves are cancelled. Returns the reason if the job was aborted.
     async fn watch_ranks(&self, ranks: &[StartedRank]) -> Option<EndReason> {
         let Self { calls, run, live, .. } = self;
         let mut waits: FuturesUnordered<_> = ranks.iter().map(StartedRank::wait).collect();
@@ -218,23 +220,24 @@ impl JobLauncher {
                 biased;
                 reason = ended(&live.control), if stopped.is_none() => {
                     stopped = Some(reason);
-                    // By then ranks end by themselves, and say where they were.
+                    // Within this time, ranks time out by themselves and report where they were.
                     let soon = clock::now() + BY_THEMSELVES;
                     until = Some(until.map_or(soon, |until| soon.min(until)));
                     reason != EndReason::TimedOut
                 }
                 next = waits.next() => {
-                    let Some((rank, ended)) = next else { return stopped };
-                    let (then, knows) = self.rank_ended(rank, &ended);
-                    if then == AfterRankEnd::End && !cancelled {
-                        let latest = clock::now() + if knows { BY_THEMSELVES } else { WHY };
+                    let Some((rank, outcome)) = next else { return stopped };
+                    let (action, is_cause_known) = self.rank_ended(rank, &outcome);
+                    if action == AfterRankEnd::End && !cancelled {
+                        let grace = if is_cause_known { BY_THEMSELVES } else { WHY };
+                        let latest = clock::now() + grace;
                         until = Some(until.map_or(latest, |until| latest.min(until)));
                     }
                     false
                 }
                 () = late => {
                     if cancelled {
-                        tracing::warn!(job = %live.spec.call, "ranks of a job are not over in time");
+                        tracing::warn!(job = %live.spec.call, "ranks did not terminate in time");
                         return stopped;
                     }
                     true
@@ -249,29 +252,29 @@ impl JobLauncher {
         }
     }
 
-    /// What is to be done after a rank ended, and whether it is known why.
+    /// Records a rank's outcome. Returns what to do next, and whether the cause of a failure is
+    /// known.
     fn rank_ended(&self, rank: u32, ended: &CallEnd) -> (AfterRankEnd, bool) {
         let run = &self.run;
         run.output.ended(rank);
         let (end, tolerant) = (ended.rank.as_ref(), run.is_tolerant());
-        let then =
-            run.tally(|tally| (tally.ended(rank, &ended.result, end, tolerant), tally.knows_why()));
-        then.unwrap_or((AfterRankEnd::RunOn, false))
+        run.tally(|tally| (tally.ended(rank, &ended.result, end, tolerant), tally.knows_why()))
     }
 }
 
-/// The error of a job that ended while it waited; one whose time is up says for what.
+/// The error of a job that was aborted in the queue. A timeout says what the job was waiting for.
 fn gave_up(run: &JobRun, reason: EndReason) -> CallError {
     let error = reason.error();
     match reason {
-        EndReason::TimedOut => {
-            CallError::new(error.code, format!("the job {} until its deadline", run.note()))
-        }
+        EndReason::TimedOut => CallError::new(
+            error.code,
+            format!("the job timed out before starting ({})", run.note()),
+        ),
         _ => error,
     }
 }
 
-/// What the log says of files for which the output has no room.
+/// The log line about files that did not fit in the output.
 fn says_left(left_out: &[String]) -> String {
     let named: Vec<_> = left_out.iter().take(NAMED).map(String::as_str).collect();
     let more = match left_out.len() - named.len() {
@@ -279,24 +282,24 @@ fn says_left(left_out: &[String]) -> String {
         more => format!(" and {more} more"),
     };
     let minutes = KEPT.as_secs() / 60;
+    let (files, names) = (counted(left_out.len(), "file"), named.join(", "));
     format!(
-        "{} files are not in the output, which is full; they can be fetched for {minutes} minutes: {}{more}",
-        left_out.len(),
-        named.join(", ")
+        "the output is full; {files} left out can be fetched for {minutes} minutes: {names}{more}"
     )
 }
 
-/// The error of a job that somebody ended, or whose time is up: it says where the ranks were.
+/// The error of a job that was aborted or timed out, with where its ranks were waiting.
 fn stopped_error(reason: EndReason, ranks: &[StartedRank]) -> CallError {
     let mut error = reason.error();
-    let ended: Vec<_> =
+    let outcomes: Vec<_> =
         ranks.iter().filter_map(|rank| Some((rank.rank, rank.completion.ended()?))).collect();
-    let ends = ended.iter().filter_map(|(rank, ended)| Some((*rank, ended.result.as_ref().err()?)));
+    let ends =
+        outcomes.iter().filter_map(|(rank, outcome)| Some((*rank, outcome.result.as_ref().err()?)));
     error.detail.push_str(&where_waited(ends));
     error
 }
 
-/// Waits until a call is to end.
+/// Waits until a call is aborted.
 async fn ended(control: &CallControl) -> EndReason {
     poll_fn(|cx| control.poll_ended(cx).map_or(Poll::Pending, Poll::Ready)).await
 }

@@ -1,17 +1,17 @@
-//! MPI jobs, over the handle of [`crate::calls`]. A call that is a job runs no instance: its
-//! launcher reserves room for all ranks on the nodes, makes a call for each rank, and derives the
-//! job's end from the ends of the ranks.
+//! MPI jobs, built on [`crate::calls`]. A job is a call that runs no instance. Its launcher, the
+//! counterpart of `mpirun`, reserves capacity for all ranks at once (gang scheduling), creates a
+//! call for each rank, and derives the job's outcome from theirs.
 //!
-//! | file | what it decides |
+//! | File | Purpose |
 //! |---|---|
-//! | [`plan`] | which rank goes to which node; pure |
-//! | [`queue`] | the order of jobs that wait for room; pure |
-//! | `room`, [`reservations`] | how a launcher gets room for all ranks, and what each node reserves |
-//! | `run`, `launch` | a job on its launcher: when ranks start, and when those that are left are ended |
-//! | `ranks` | a rank on its node: what it tells its launcher |
-//! | `ending` | how the job ended, from the ends of its ranks; pure |
-//! | `tree` | the files of the job, one tree for all ranks |
-//! | [`output`], [`stdin`] | in which order the ranks' lines appear; input that arrives meanwhile |
+//! | [`plan`] | The mapping of ranks to nodes; pure |
+//! | [`queue`] | The order of jobs that wait for capacity; pure |
+//! | `room`, [`reservations`] | Reservation of permits, on the launcher and on each node |
+//! | `run`, `launch` | A job on its launcher: starting, retrying and aborting ranks |
+//! | `ranks` | A rank on its node, and its messages to the launcher |
+//! | `ending` | The job's outcome, from those of its ranks; pure |
+//! | `tree` | The file tree that all ranks share |
+//! | [`output`], [`stdin`] | The merged output of the ranks, and streamed input |
 
 mod ending;
 mod launch;
@@ -53,17 +53,17 @@ pub use run::JobRun;
 /// The jobs that a node launches, and the ranks that it runs.
 pub struct Jobs {
     calls: Arc<Calls>,
-    /// The worlds of MPI, if the node has any.
+    /// `None` on a node without MPI.
     worlds: Option<Arc<dyn RankSpace>>,
     queue: Arc<JobQueue>,
     launched: Mutex<HashMap<CallId, Arc<JobRun>>>,
     reservations: Mutex<Reservations>,
-    /// Ranks that have printed since the last tick.
+    /// Ranks with output to flush at the next tick.
     writers: Mutex<Vec<Weak<LocalRank>>>,
 }
 
 impl Jobs {
-    /// Runs the jobs of these calls.
+    /// Creates the job manager and registers it with `calls`.
     pub fn new(calls: Arc<Calls>, worlds: Option<Arc<dyn RankSpace>>) -> Arc<Self> {
         let (queue, launched, reservations, writers) = Default::default();
         let jobs = Arc::new(Self { calls, worlds, queue, launched, reservations, writers });
@@ -71,12 +71,13 @@ impl Jobs {
         jobs
     }
 
-    /// The role that makes a call this job, with its place in the queue.
+    /// Validates and enqueues a job, and returns the role of its call.
     pub fn role(self: &Arc<Self>, spec: &CallSpec, job: JobSpec) -> Result<CallRole, CallError> {
         job.check().map_err(|why| CallError::new(Errno::Inval, why))?;
         let Some(place) = self.queue.join(&spec.key.user, spec.call) else {
             let detail = format!(
-                "{} jobs of this user, or {} in all, wait for room on this node already",
+                "the job queue on this node is full ({} jobs per user, {} in total); wait for \
+                 queued jobs to start",
                 queue::PER_USER,
                 queue::PER_NODE
             );
@@ -85,13 +86,13 @@ impl Jobs {
         Ok(CallRole::Job(JobRun::new(self.clone(), spec, job, place)))
     }
 
-    /// A job that this node launched and that has not ended.
+    /// Returns a job that this node has launched and that has not completed.
     pub fn launched(&self, job: CallId) -> Option<Arc<JobRun>> {
         self.launched.lock().get(&job).cloned()
     }
 
-    /// Passes bytes to the stdin of a job, from byte `at` on. Returns where the next ones belong,
-    /// which is less when rank 0 reads more slowly.
+    /// Writes bytes to a job's stdin at `offset`. Returns the offset for the next write, which is
+    /// short of the end if the buffer is full.
     pub async fn type_into(
         &self,
         (job, launcher): (CallId, NodeId),
@@ -103,12 +104,12 @@ impl Jobs {
             Some((CallReply::Taken(next), _)) => Ok(next),
             _ => Err(CallError::new(
                 Errno::Inval,
-                "the call is no job, or has ended: it has no stdin",
+                "failed to write to stdin: the call is not an MPI job, or has completed",
             )),
         }
     }
 
-    /// Takes a message about a job. Only the node of a rank is believed about it.
+    /// Handles a message about a job. Messages about a rank count only if they come from its node.
     pub fn told(&self, from: NodeId, job: CallId, message: JobMessage, body: &[u8]) {
         let run = |rank| self.launched(job).filter(|run| run.is_on(rank, from));
         match message {
@@ -118,7 +119,7 @@ impl Jobs {
         }
     }
 
-    /// Answers a request about a job.
+    /// Handles a request about a job.
     pub fn answer(
         &self,
         from: NodeId,
@@ -138,7 +139,7 @@ impl Jobs {
                 return (CallReply::Text(over), part);
             }
             (JobRequest::Type(..) | JobRequest::Typed(_), _) => CallReply::Unknown,
-            // Nobody asks for what is changed of a job that is over.
+            // Changes to the files of a completed job are never read.
             (JobRequest::Writes, run) => {
                 run.inspect(|run| run.gets_files());
                 CallReply::Done
@@ -147,19 +148,19 @@ impl Jobs {
         (reply, Bytes::new())
     }
 
-    /// A little time has passed: passes on what ranks printed, and ends old reservations.
+    /// Flushes the output of ranks, and releases expired reservations.
     pub fn tick(&self) {
         let writers = std::mem::take(&mut *self.writers.lock());
         writers.iter().filter_map(Weak::upgrade).for_each(|rank| rank.pass_on());
         self.reservations.lock().trim(clock::now());
     }
 
-    /// The connection to a node has ended, and with it what that node had reserved.
+    /// Releases the reservations of a node whose connection has closed.
     pub fn node_lost(&self, node: NodeId) {
         self.reservations.lock().lost(node);
     }
 
-    /// Tells a node, which may be this one. Returns whether the message is on its way.
+    /// Sends a message to a node, which may be this one. Returns whether it was sent.
     fn tell(&self, to: NodeId, job: CallId, message: JobMessage, body: &[u8]) -> bool {
         let node = &self.calls.node;
         if to == node.me {
@@ -169,7 +170,7 @@ impl Jobs {
         node.net.send(to, &CallMessage::Job(job, message), Bytes::copy_from_slice(body)).is_ok()
     }
 
-    /// Asks a node, which may be this one; `None` when it does not answer in time.
+    /// Sends a request to a node, which may be this one. Returns `None` if it fails or times out.
     async fn ask(
         &self,
         to: NodeId,
@@ -195,7 +196,7 @@ impl JobPort for Jobs {
 
     fn reserved(&self, by: NodeId, seat: &RankSeat, ticket: u64) -> Result<CallPermit, CallError> {
         self.reservations.lock().take((by, seat.world, ticket)).ok_or_else(|| {
-            let detail = "no place is kept for this rank: its launcher was too slow, or is gone";
+            let detail = "the rank's reservation has expired, or its launcher was lost";
             CallError::new(Errno::Full, detail)
         })
     }

@@ -1,8 +1,8 @@
-//! What the ranks of a job write: put together in whole lines, kept as the job's log, and read by
-//! whoever follows it while the job runs.
+//! The output of a job's ranks. It is merged in whole lines, stored as the job's log, and streamed
+//! to followers while the job runs.
 //!
-//! A line without an end is shown when its rank and all others are silent for a moment: it may be a question,
-//! or how far a program is.
+//! An unterminated line is shown once the other ranks have been quiet for a moment, because it may
+//! be a prompt or a progress bar.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -15,56 +15,57 @@ use tokio::sync::Notify;
 use crate::calls::accounts::UserAccount;
 use crate::calls::budget::{OutputBudget, OutputShare};
 use crate::clock;
+use crate::plural::counted;
 
-/// A line longer than this is passed on in pieces, in bytes.
+/// Longer lines are split, in bytes.
 const LINE: usize = 8 << 10;
-/// Most text of one job that is kept, in bytes.
+/// The size limit of a job's log.
 const MOST: u64 = 64 << 20;
-/// Text behind that which waits for those who follow the job, in bytes.
+/// The limit of the output beyond the log that is buffered for followers.
 const AHEAD: usize = if cfg!(test) { 1 << 20 } else { 64 << 20 };
-/// What is kept is taken from the budget in pieces of this size, in bytes.
+/// Memory is reserved from the budget in steps of this many bytes.
 const STEP: usize = 1 << 20;
-/// How long a line without an end waits for it, while no other rank writes.
+/// How long an unterminated line waits for its newline while no other rank writes.
 const SILENCE: Duration = Duration::from_millis(100);
-/// The same where the line of another rank would be broken by it.
+/// The same delay, if showing the line would interrupt another rank's.
 const LONG_SILENCE: Duration = Duration::from_secs(1);
 
-/// Puts what ranks write together, line by line, so that no line has parts of two ranks.
+/// Merges the output of ranks line by line, so that no line mixes two ranks.
 #[derive(Debug, Default)]
 pub struct LineMerger {
     tag: bool,
     partial: HashMap<u32, PartialLine>,
-    /// The last line has no end yet.
+    /// Set if the last emitted line is unterminated.
     open: Option<OpenLine>,
-    /// Who wrote last, and when.
+    /// The rank that wrote last, and when.
     last: Option<(u32, Instant)>,
-    /// When somebody else wrote last.
+    /// When any other rank last wrote.
     other: Option<Instant>,
 }
 
-/// What a rank wrote of a line that was not passed on.
+/// The start of a line that has not been emitted.
 #[derive(Debug)]
 struct PartialLine {
     text: Vec<u8>,
     since: Instant,
 }
 
-/// A line that was passed on without its end.
+/// A line that was emitted without its newline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum OpenLine {
-    /// This rank may go on with it.
+    /// This rank may continue it.
     Of(u32),
-    /// Its rank has ended.
+    /// Its rank has terminated.
     Left,
 }
 
 impl LineMerger {
-    /// One that names the rank before each line, or not.
+    /// With `tag`, each line is prefixed with its rank.
     pub fn new(tag: bool) -> Self {
         Self { tag, ..Self::default() }
     }
 
-    /// A rank has written: the lines that are whole now are appended to `into`.
+    /// Adds a rank's output, and appends the lines that it completes to `into`.
     pub fn wrote(&mut self, rank: u32, text: &[u8], now: Instant, into: &mut Vec<u8>) {
         if text.is_empty() {
             return;
@@ -103,7 +104,8 @@ impl LineMerger {
         }
     }
 
-    /// A rank has ended: what it left of a line has no end either, unless more follows.
+    /// Emits the partial line of a terminated rank. It stays unterminated unless more output
+    /// follows.
     pub fn ended(&mut self, rank: u32, into: &mut Vec<u8>) {
         if let Some(line) = self.partial.remove(&rank) {
             self.put(&line.text, rank, into);
@@ -111,21 +113,21 @@ impl LineMerger {
         }
         if self.open == Some(OpenLine::Of(rank)) {
             self.open = Some(OpenLine::Left);
-            // Who reads tags reads lines.
+            // Consumers of tagged output expect whole lines.
             if self.tag {
                 self.end_line(into);
             }
         }
     }
 
-    /// Ends a line that has no end yet: something else comes.
+    /// Terminates the open line, if any, before other output.
     fn end_line(&mut self, into: &mut Vec<u8>) {
         if self.open.take().is_some() {
             into.push(b'\n');
         }
     }
 
-    /// The line without an end that is to be shown next, and when.
+    /// The rank whose partial line is shown next, and when.
     fn next(&self) -> Option<(u32, Instant)> {
         let due = |(rank, line): (&u32, &PartialLine)| {
             let breaks = matches!(self.open, Some(OpenLine::Of(_)));
@@ -139,12 +141,12 @@ impl LineMerger {
         self.partial.iter().map(due).min().map(|(at, _, rank)| (rank, at))
     }
 
-    /// When a line without an end is to be shown.
+    /// When the next partial line is due to be shown.
     pub fn due(&self) -> Option<Instant> {
         self.next().map(|(_, at)| at)
     }
 
-    /// Appends a line without an end to `into`, if it is time for one.
+    /// Appends a partial line to `into`, if one is due.
     pub fn show(&mut self, now: Instant, into: &mut Vec<u8>) {
         let Some((rank, _)) = self.next().filter(|(_, at)| *at <= now) else { return };
         if let Some(line) = self.partial.remove(&rank) {
@@ -162,7 +164,7 @@ impl LineMerger {
     }
 }
 
-/// What one job has written.
+/// The output of one job.
 pub struct JobOutput {
     text: Mutex<RankText>,
     more: Notify,
@@ -174,17 +176,16 @@ pub struct JobOutput {
 #[derive(Default)]
 struct RankText {
     merger: LineMerger,
-    /// The beginning, which is the job's log.
+    /// The start of the output, which becomes the job's log.
     kept: Vec<u8>,
-    /// What follows on it, as far as not all who follow the job have it.
+    /// Output beyond the log, buffered for followers.
     late: VecDeque<u8>,
-    /// Where that begins, counted from the first byte of all.
+    /// The offset of `overflow` in the whole output.
     late_from: usize,
-    /// Up to here somebody has read.
+    /// The highest offset that a follower has reached.
     read: usize,
-    /// Somebody follows the job.
     followed: bool,
-    /// Bytes that nobody will get.
+    /// Bytes dropped since the last notice.
     lost: usize,
     shares: Vec<OutputShare>,
     full: bool,
@@ -192,7 +193,7 @@ struct RankText {
 }
 
 impl JobOutput {
-    /// For a job whose ranks may each write `each` bytes that are kept.
+    /// The log holds `bytes_per_rank` for each rank, up to [`MOST`] in total.
     pub fn new(
         tag: bool,
         ranks: u32,
@@ -206,17 +207,15 @@ impl JobOutput {
         Self { text, more: Notify::new(), budget, user, most }
     }
 
-    /// A rank has written.
     pub fn wrote(&self, rank: u32, text: &[u8]) {
         self.add(|merger, into| merger.wrote(rank, text, clock::now(), into));
     }
 
-    /// A rank has ended.
     pub fn ended(&self, rank: u32) {
         self.add(|merger, into| merger.ended(rank, into));
     }
 
-    /// The job itself has something to say.
+    /// Adds a line from the runtime itself.
     pub fn says(&self, line: &str) {
         self.add(|merger, into| {
             merger.end_line(into);
@@ -251,7 +250,7 @@ impl JobOutput {
             }
             (text.full, text.late_from) = (true, text.kept.len());
         }
-        // What was read by somebody makes room.
+        // Free capacity by dropping what a follower has already read.
         if text.late.len() + lines.len() > AHEAD {
             let read = text.read.saturating_sub(text.late_from).min(text.late.len());
             text.late.drain(..read);
@@ -268,7 +267,7 @@ impl JobOutput {
         text.late.extend(lines);
     }
 
-    /// Takes what so many bytes need of the budget.
+    /// Grows the memory reservation to `bytes`. Returns `false` if the budget is exhausted.
     fn afford(&self, text: &mut RankText, bytes: usize) -> bool {
         while bytes > text.shares.len() * STEP {
             match self.budget.take(&self.user, STEP) {
@@ -279,7 +278,7 @@ impl JobOutput {
         true
     }
 
-    /// The job has ended: nothing more will come. Its log: the beginning of all of its text.
+    /// Closes the output of a completed job, and returns its log.
     pub fn close(&self) -> Bytes {
         let all = {
             let mut text = self.text.lock();
@@ -291,8 +290,7 @@ impl JobOutput {
             let mut all = text.kept.clone();
             if text.full {
                 let had = all.len();
-                let last =
-                    format!("faasm: what the ranks write after these {had} bytes is not kept\n");
+                let last = format!("faasm: output after these {had} bytes is not kept\n");
                 all.extend_from_slice(last.as_bytes());
             }
             all.into()
@@ -301,7 +299,8 @@ impl JobOutput {
         all
     }
 
-    /// What there is from a byte on, at most `most`, and whether no more will come after it.
+    /// Reads at most `max_bytes` from offset `from`. Also returns whether this is the end of the
+    /// output.
     pub fn read(&self, from: usize, most: usize) -> (Bytes, bool) {
         let mut text = self.text.lock();
         if !text.over {
@@ -318,7 +317,7 @@ impl JobOutput {
             return (Bytes::copy_from_slice(part), over);
         }
         let Some(skipped) = from.checked_sub(text.late_from) else {
-            let note = "faasm: who follows this job beside you reads faster, and has the rest\n";
+            let note = "faasm: a faster follower of this job has consumed the remaining output\n";
             return (Bytes::from_static(note.as_bytes()), true);
         };
         let rest = text.late.len().saturating_sub(skipped);
@@ -327,7 +326,7 @@ impl JobOutput {
         (part, over)
     }
 
-    /// The same, waiting until there is something or no more will come.
+    /// Like [`Self::read`], but waits for data or the end of the output.
     pub async fn next(&self, from: usize, most: usize) -> (Bytes, bool) {
         loop {
             let mut more = std::pin::pin!(self.more.notified());
@@ -338,7 +337,7 @@ impl JobOutput {
             }
             let due = self.text.lock().merger.due();
             match due {
-                // Whether there was news or it is time: it is looked at again.
+                // Check again after new output, or when a partial line is due.
                 Some(due) => drop(tokio::time::timeout_at(clock::at(due), more).await),
                 None => more.await,
             }
@@ -346,11 +345,11 @@ impl JobOutput {
     }
 }
 
-/// What to say of bytes that are missing at this place; nothing if there are none.
+/// The notice that replaces dropped bytes; empty if there are none.
 fn missing(lost: usize) -> String {
     match lost {
         0 => String::new(),
-        lost => format!("faasm: {lost} bytes are missing here: nobody read them in time\n"),
+        lost => format!("faasm: dropped {} that no client read in time\n", counted(lost, "byte")),
     }
 }
 
@@ -474,7 +473,7 @@ mod tests {
         output.wrote(1, b"seen\n");
         output.close();
         let (text, over) = output.read(0, 100);
-        let note = "faasm: 11 bytes are missing here: nobody read them in time\nseen\n";
+        let note = "faasm: dropped 11 bytes that no client read in time\nseen\n";
         assert_eq!((&text[..], over), (note.as_bytes(), true));
     }
 

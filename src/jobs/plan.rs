@@ -1,18 +1,18 @@
-//! Which rank of a job goes to which node. Pure.
+//! Maps the ranks of a job to nodes. Pure.
 
 use serde::{Deserialize, Serialize};
 
 use crate::id::NodeId;
 use crate::wire::mpi::MAX_RANKS;
 
-/// How ranks are laid out on nodes.
+/// How ranks are mapped to nodes, as with Open MPI's `--map-by`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum RankMapping {
-    /// One node after the other is filled.
+    /// Fill each node before moving to the next.
     #[default]
     Slot,
-    /// Each rank goes to the next node.
+    /// Assign ranks to nodes round-robin.
     Node,
 }
 
@@ -23,7 +23,7 @@ impl std::str::FromStr for RankMapping {
         match s.trim().to_ascii_lowercase().as_str() {
             "slot" => Ok(Self::Slot),
             "node" => Ok(Self::Node),
-            _ => Err(format!("`{s}` is no way to map ranks: use slot or node")),
+            _ => Err(format!("invalid rank mapping `{s}`; use `slot` or `node`")),
         }
     }
 }
@@ -40,9 +40,8 @@ impl std::fmt::Display for RankMapping {
 /// A node that a job may use, as the request names it: `n2` or `n2:4`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostSpec {
-    /// Which.
     pub node: NodeId,
-    /// Most ranks there.
+    /// The maximum number of ranks on this node.
     pub slots: Option<u32>,
 }
 
@@ -55,7 +54,7 @@ impl std::str::FromStr for HostSpec {
             None => (s, None),
         };
         let wrong =
-            || format!("`{s}` is no host: write nodes as n2 or, with a number of ranks, n2:4");
+            || format!("invalid host `{s}`; use a node such as n2, or n2:4 to limit its ranks");
         let node = node.trim().parse().map_err(|_| wrong())?;
         let slots = slots.map(|slots| slots.trim().parse().ok().filter(|slots| *slots > 0));
         match slots {
@@ -75,23 +74,21 @@ impl std::fmt::Display for HostSpec {
     }
 }
 
-/// A job as it was asked for. The order of an accepted job has it on disk.
+/// The parameters of a job. They are on disk as part of a durable job's stored spec.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobSpec {
-    /// So many ranks.
     pub ranks: u32,
-    /// Laid out so.
     pub map_by: RankMapping,
-    /// On these nodes only, in this order; empty for all.
+    /// The nodes to use, in order; empty means all.
     pub hosts: Vec<HostSpec>,
-    /// Whether each line of output names the rank that wrote it.
+    /// Whether each line of output is prefixed with its rank.
     pub tag_output: bool,
-    /// Whether more of its stdin comes while it runs.
+    /// Whether stdin is streamed while the job runs.
     pub stdin: bool,
 }
 
 impl JobSpec {
-    /// A job without wishes.
+    /// A job with default options.
     pub fn of(ranks: u32) -> Self {
         Self {
             ranks,
@@ -102,19 +99,19 @@ impl JobSpec {
         }
     }
 
-    /// What cannot be, whatever room there is.
+    /// Rejects a job that could not run with any amount of capacity.
     pub fn check(&self) -> Result<(), String> {
         if !(1..=MAX_RANKS).contains(&self.ranks) {
-            return Err(format!("a job has 1 to {MAX_RANKS} ranks, not {}", self.ranks));
+            return Err(format!("a job must have 1 to {MAX_RANKS} ranks, not {}", self.ranks));
         }
         let named = |host: &HostSpec| self.hosts.iter().filter(|h| h.node == host.node).count();
         if let Some(host) = self.hosts.iter().find(|host| named(host) > 1) {
-            return Err(format!("{} is named twice among the hosts", host.node));
+            return Err(format!("node {} is listed more than once in the hosts", host.node));
         }
         let slots: Option<u64> = self.hosts.iter().map(|h| h.slots.map(u64::from)).sum();
         match slots {
             Some(slots) if !self.hosts.is_empty() && slots < u64::from(self.ranks) => Err(format!(
-                "the hosts take {slots} ranks, and the job has {}: give them more, as in n2:8",
+                "the job has {} ranks, but the hosts allow only {slots}; allow more, as in n2:8",
                 self.ranks
             )),
             _ => Ok(()),
@@ -122,14 +119,13 @@ impl JobSpec {
     }
 }
 
-/// A node that ranks may go to.
+/// The capacity of a candidate node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HostRoom {
-    /// Which.
     pub node: NodeId,
-    /// Ranks that it has room for.
+    /// The number of ranks that it can admit.
     pub free: u32,
-    /// Ranks that it runs at once without taking turns.
+    /// The number of ranks that it can run in parallel.
     pub cores: u32,
 }
 
@@ -139,19 +135,20 @@ impl From<crate::scheduler::NodeRoom> for HostRoom {
     }
 }
 
-/// There is not room enough.
+/// The nodes do not have capacity for all ranks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GangTooLarge {
-    /// Room there is.
+    /// The number of ranks that would fit.
     pub free: u64,
-    /// Nodes that were looked at.
+    /// The number of nodes that were considered.
     pub nodes: usize,
 }
 
-/// The node of each rank, with `rooms` in the order in which they are to be used. By slot, each
-/// node is given as many ranks as it has cores; what is left over is spread evenly, as far as there
-/// is room. Ranks that follow each other share a node. By node, each rank goes to the next node that has
-/// room.
+/// Returns the node of each rank. `hosts` is in order of preference.
+///
+/// By slot, each node gets as many ranks as it has cores, and the rest are spread evenly within the
+/// nodes' capacity; consecutive ranks share a node. By node, each rank goes to the next node that
+/// has capacity.
 pub fn plan(
     ranks: u32,
     map_by: RankMapping,
@@ -204,7 +201,7 @@ fn counts(ranks: u32, rooms: &[HostRoom]) -> Vec<u32> {
         }
         let share = left.div_ceil(open.len() as u32);
         for at in open {
-            let (Some(count), Some(room)) = (counts.get_mut(at), rooms.get(at)) else { continue };
+            let (count, room) = (&mut counts[at], &rooms[at]);
             let more = share.min(room.free - *count).min(left);
             *count += more;
             left -= more;
@@ -240,7 +237,7 @@ mod tests {
         let plan = planned(17, RankMapping::Slot, &nodes);
         let count = |node| plan.iter().filter(|n| **n == node).count();
         assert_eq!(plan.len(), 17);
-        assert_eq!(count(2), 3, "it has room for three");
+        assert_eq!(count(2), 3, "its capacity is three");
         assert!(count(1).abs_diff(count(3)) <= 3, "{plan:?}");
         assert!(plan.is_sorted(), "neighbours share a node");
     }

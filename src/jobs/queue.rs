@@ -1,5 +1,5 @@
-//! Jobs of this node that wait for room. Those of one user go in the order in which they came; users
-//! do not wait for each other. Bounded, for each user and for the node. Pure.
+//! The jobs on this node that wait for capacity. Each user's jobs start in FIFO order, and users do
+//! not wait for each other. Bounded per user and per node. Pure.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -8,18 +8,15 @@ use parking_lot::Mutex;
 
 use crate::id::{CallId, Name};
 
-/// Jobs of one user that may wait on a node.
 pub const PER_USER: usize = 64;
-/// Jobs that may wait on a node.
 pub const PER_NODE: usize = 1024;
 
-/// The jobs that wait on this node.
 #[derive(Debug, Default)]
 pub struct JobQueue {
     waiting: Mutex<HashMap<Name, VecDeque<CallId>>>,
 }
 
-/// A job's place in the queue; left when dropped.
+/// A job's entry in the queue. Removed when dropped.
 #[derive(Debug)]
 pub struct QueuePlace {
     line: Weak<JobQueue>,
@@ -28,7 +25,7 @@ pub struct QueuePlace {
 }
 
 impl JobQueue {
-    /// Puts a job into the queue, unless that is full.
+    /// Enqueues a job, unless the queue is full.
     pub fn join(self: &Arc<Self>, user: &Name, job: CallId) -> Option<QueuePlace> {
         let mut waiting = self.waiting.lock();
         let total: usize = waiting.values().map(VecDeque::len).sum();
@@ -42,13 +39,14 @@ impl JobQueue {
 
     fn before(&self, user: &Name, job: CallId) -> usize {
         let waiting = self.waiting.lock();
-        waiting.get(user).and_then(|line| line.iter().position(|at| *at == job)).unwrap_or(0)
+        let position = waiting.get(user).and_then(|line| line.iter().position(|at| *at == job));
+        position.expect("a job is queued until its entry is dropped")
     }
 
     fn leave(&self, user: &Name, job: CallId) {
         let mut waiting = self.waiting.lock();
         if let Some(line) = waiting.get_mut(user) {
-            // A repeat of a request with a key has the same id, and came later.
+            // A repeated request with an idempotency key has the same id, and is the later entry.
             if let Some(last) = line.iter().rposition(|at| *at == job) {
                 line.remove(last);
             }
@@ -60,7 +58,7 @@ impl JobQueue {
 }
 
 impl QueuePlace {
-    /// How many jobs of its user go before it.
+    /// The number of the user's jobs that are ahead of this one.
     pub fn before(&self) -> usize {
         self.line.upgrade().map_or(0, |line| line.before(&self.user, self.job))
     }

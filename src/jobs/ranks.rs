@@ -1,4 +1,4 @@
-//! A rank on the node that runs it: what it tells its launcher, and asks of it.
+//! A rank on the node that runs it, and its messages to the launcher.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,21 +16,20 @@ use crate::wire::calls::{CallReply, INLINE_MAX};
 use crate::wire::jobs::{JobMessage, JobRequest, RankEnd, SentTraffic};
 use crate::wire::mpi::RankSeat;
 
-/// What a rank wrote is passed on in the next tick, or at once when there is so much, in bytes.
+/// Output is flushed at the next tick, or at once when this many bytes are buffered.
 const SOON: usize = 32 << 10;
-/// Most bytes that wait for the launcher; with so many it is as good as lost.
+/// Further output is dropped. With this backlog, the launcher is effectively lost.
 const MOST_UNSENT: usize = 64 << 20;
-/// Between two questions of rank 0 for more of stdin: at first, and at most.
+/// The initial and maximum interval at which rank 0 polls for stdin.
 const POLL: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
 
-/// One rank that runs here.
 pub(super) struct LocalRank {
     jobs: Arc<Jobs>,
     launcher: NodeId,
     job: CallId,
     epoch: u32,
     rank: u32,
-    /// How it leaves, as far as that is known.
+    /// The final report, as far as it is known.
     end: Mutex<RankEnd>,
     unsent: Mutex<Vec<u8>>,
 }
@@ -42,9 +41,9 @@ impl LocalRank {
         Arc::new(Self { jobs, launcher, job, epoch, rank, end, unsent })
     }
 
-    /// Passes on what it has printed. What cannot be sent now is sent in the next tick.
+    /// Sends the buffered output to the launcher. What cannot be sent is retried at the next tick.
     pub fn pass_on(self: &Arc<Self>) {
-        // Held while it is sent, so that it arrives in order.
+        // The lock is held while sending, to preserve the order.
         let mut unsent = self.unsent.lock();
         let message = JobMessage::Printed(self.rank);
         let is_sent = |part: &&[u8]| self.jobs.tell(self.launcher, self.job, message, part);
@@ -83,7 +82,7 @@ impl RankCall for LocalRank {
                 match self.jobs.ask(self.launcher, self.job, request, Bytes::new()).await {
                     Some((CallReply::Text(false), part)) if part.is_empty() => {}
                     Some((_, part)) => return part,
-                    // If the launcher is lost, this rank is ended.
+                    // Retry. If the launcher is lost, this rank will be aborted.
                     None => {}
                 }
                 tokio::time::sleep(backoff.pause()).await;

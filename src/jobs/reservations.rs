@@ -1,5 +1,5 @@
-//! Instance permits that this node reserves for ranks to come, for a launcher here or on another
-//! node. Reservations expire, so that a launcher that is gone holds nothing for long.
+//! Instance permits that this node reserves for the ranks of a local or remote launcher.
+//! Reservations expire, so that a lost launcher does not hold permits for long.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -12,27 +12,24 @@ use crate::wire::calls::CallReply;
 use crate::wire::jobs::ReserveRanks;
 use crate::wire::mpi::MAX_RANKS;
 
-/// How long places are kept for ranks that do not come.
 pub const KEPT: Duration = Duration::from_secs(10);
-/// Most jobs for which places are kept at once.
 const MOST: usize = 1024;
 
-/// Which launcher keeps them, and for what.
+/// The launcher, the job, and the ticket.
 type ReservationKey = (NodeId, CallId, u64);
 
-/// All of them.
 #[derive(Default)]
 pub struct Reservations {
     kept: HashMap<ReservationKey, (Instant, Vec<CallPermit>)>,
 }
 
 impl Reservations {
-    /// Keeps places; those kept under the same name before are given back.
+    /// Adds a reservation, and releases any earlier one with the same key.
     fn keep(&mut self, key: ReservationKey, until: Instant, places: Vec<CallPermit>) {
         self.kept.insert(key, (until, places));
     }
 
-    /// A rank came.
+    /// Takes one permit for a rank that has arrived.
     pub fn take(&mut self, key: ReservationKey) -> Option<CallPermit> {
         let (_, places) = self.kept.get_mut(&key)?;
         let place = places.pop();
@@ -42,22 +39,22 @@ impl Reservations {
         place
     }
 
-    /// They are not wanted any more.
+    /// Releases the unused permits of a reservation.
     pub fn release(&mut self, key: ReservationKey) {
         self.kept.remove(&key);
     }
 
-    /// Time has passed.
+    /// Releases expired reservations.
     pub fn trim(&mut self, now: Instant) {
         self.kept.retain(|_, (until, _)| now < *until);
     }
 
-    /// A node is gone.
+    /// Releases all reservations of a launcher.
     pub fn lost(&mut self, node: NodeId) {
         self.kept.retain(|(from, ..), _| *from != node);
     }
 
-    /// Reserves places for all ranks that a launcher asks for, or for none.
+    /// Reserves permits for all the requested ranks, or for none.
     pub fn reserve(
         &mut self,
         calls: &Calls,

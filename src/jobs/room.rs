@@ -1,4 +1,4 @@
-//! How a launcher gets room for all ranks of a job at once.
+//! Gang scheduling: the launcher reserves permits for all ranks of a job at once, or for none.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,19 +12,20 @@ use super::{JobRun, Jobs};
 use crate::backoff::Backoff;
 use crate::calls::spec::CallSpec;
 use crate::id::NodeId;
+use crate::plural::counted;
 use crate::wire::calls::CallReply;
 use crate::wire::jobs::{JobMessage, JobRequest, ReserveRanks};
 
-/// Between two looks for room: at first, and at most.
+/// The initial and maximum pause between attempts to reserve capacity.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(15), Duration::from_millis(350));
-/// How often the layout is planned again when a node has less room than was believed.
+/// How many mappings one attempt tries, if nodes have less capacity than they reported.
 const PLANS: usize = 4;
 
-/// Room that nodes reserve for a job. Dropping it releases what no rank came for.
+/// The permits that nodes have reserved for a job. Dropping it releases the unused ones.
 pub(super) struct ReservedRoom<'a> {
     jobs: &'a Jobs,
     spec: &'a CallSpec,
-    /// Names this reservation: releasing it must not release a later one.
+    /// Identifies this reservation, so that releasing it does not release a later one.
     pub ticket: u64,
     /// The node of each rank.
     pub nodes: Vec<NodeId>,
@@ -39,17 +40,18 @@ impl Drop for ReservedRoom<'_> {
 }
 
 impl<'a> ReservedRoom<'a> {
-    /// Waits until it is the job's turn and there is room. The job's note says what it waits for.
+    /// Waits until the job is first in its queue and there is capacity. Meanwhile, the job's status
+    /// says what it is waiting for.
     pub async fn wait_for(run: &'a JobRun, spec: &'a CallSpec) -> Self {
         let mut backoff = Backoff::new(PAUSE.0, PAUSE.1);
         loop {
             let before = run.standing.lock().as_ref().map_or(0, QueuePlace::before);
             if before > 0 {
-                run.says(format!("waits behind {before} jobs of its user"));
+                run.says(format!("waiting behind {} of the same user", counted(before, "job")));
             } else if let Some(room) = Self::try_for(run, spec).await {
                 return room;
             }
-            // Launchers that want the same places must not meet for ever.
+            // Jitter prevents a livelock between launchers that compete for the same permits.
             let jitter = f64::from(run.jobs.calls.node.draw() as u8) / 255.0;
             tokio::time::sleep(backoff.pause_with(jitter)).await;
         }
@@ -57,15 +59,16 @@ impl<'a> ReservedRoom<'a> {
 
     async fn try_for(run: &'a JobRun, spec: &'a CallSpec) -> Option<Self> {
         let JobRun { gang, jobs, .. } = run;
-        let mut rooms = rooms(run, spec);
+        let ranks = counted(gang.ranks, "rank");
+        let mut hosts = rooms(run, spec);
         for _ in 0..PLANS {
-            let nodes = match plan(gang.ranks, gang.map_by, &rooms) {
+            let nodes = match plan(gang.ranks, gang.map_by, &hosts) {
                 Ok(nodes) => nodes,
                 Err(no) => {
-                    let which = if gang.hosts.is_empty() { "" } else { " of the named hosts" };
+                    let noun = if gang.hosts.is_empty() { "available node" } else { "listed host" };
+                    let (free, nodes) = (no.free, counted(no.nodes, noun));
                     run.says(format!(
-                        "waits for {} places; {} are free on {} nodes{which} that take calls",
-                        gang.ranks, no.free, no.nodes
+                        "waiting for capacity for {ranks}; {free} would fit on {nodes}"
                     ));
                     return None;
                 }
@@ -75,15 +78,16 @@ impl<'a> ReservedRoom<'a> {
             if less.is_empty() {
                 return Some(room);
             }
-            for room in &mut rooms {
-                room.free = less.get(&room.node).map_or(room.free, |free| room.free.min(*free));
+            for host in &mut hosts {
+                host.free = less.get(&host.node).map_or(host.free, |free| host.free.min(*free));
             }
         }
-        run.says(format!("waits for {} places, which others were faster to take", gang.ranks));
+        run.says(format!("waiting for capacity for {ranks}; other calls took it first"));
         None
     }
 
-    /// Asks all nodes. Returns those that refused, with the number of ranks that they have room for.
+    /// Requests the permits from all nodes. Returns the nodes that rejected the request, each with
+    /// the number of ranks that it has capacity for.
     async fn reserve(&self) -> BTreeMap<NodeId, u32> {
         let asks = self.ranks_by_node().into_iter().map(|(node, ranks)| async move {
             let request = JobRequest::Reserve(ReserveRanks {
@@ -109,7 +113,7 @@ impl<'a> ReservedRoom<'a> {
     }
 }
 
-/// The nodes that a job may use, in the order in which they are to be used.
+/// The nodes that a job may use, in order of preference.
 fn rooms(run: &JobRun, spec: &CallSpec) -> Vec<HostRoom> {
     let node = &run.jobs.calls.node;
     let mut rooms = node.scheduler.rooms(&spec.needs);

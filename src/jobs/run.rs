@@ -1,4 +1,4 @@
-//! A job on the node that launches it: what its ranks, its readers and its launcher share.
+//! The state of a job on its launcher, shared with message handlers and followers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,21 +16,19 @@ use crate::calls::live::LiveCall;
 use crate::calls::role::JobCall;
 use crate::calls::spec::CallSpec;
 use crate::id::NodeId;
+use crate::plural::counted;
 use crate::wire::jobs::JobRecord;
 
-/// A job on the node that launches it.
 pub struct JobRun {
     pub(super) jobs: Arc<Jobs>,
-    /// What was asked for.
     pub gang: JobSpec,
-    /// What its ranks write.
     pub output: JobOutput,
-    /// What comes on its stdin.
     pub typed: Mutex<JobStdin>,
-    /// Its place in the queue, while it waits.
+    /// Set while the job is queued.
     pub(super) standing: Mutex<Option<QueuePlace>>,
+    /// Whether some rank handles errors itself, so that the job survives the failure of another.
     tolerates: AtomicBool,
-    /// There may be something in its tree of files.
+    /// Whether the job's file tree may be non-empty.
     has_files: AtomicBool,
     now: Mutex<JobPhase>,
 }
@@ -65,12 +63,12 @@ impl JobRun {
         })
     }
 
-    /// Says what it waits for, or how it ended.
+    /// Sets the status line: what the job is waiting for, or why it failed.
     pub(super) fn says(&self, note: impl Into<String>) {
         self.now.lock().note = note.into();
     }
 
-    /// A try at it begins, on these nodes.
+    /// Starts an attempt whose ranks run on `nodes`.
     pub(super) fn begins(&self, epoch: u32, nodes: &[NodeId]) {
         self.tolerates.store(false, Ordering::Release);
         let mut now = self.now.lock();
@@ -80,32 +78,29 @@ impl JobRun {
         now.tally = Some(EndTally::new(nodes));
     }
 
-    /// Does something with the ends of ranks so far.
-    pub(super) fn tally<T>(&self, does: impl FnOnce(&mut EndTally) -> T) -> Option<T> {
-        self.now.lock().tally.as_mut().map(does)
+    /// Accesses the rank outcomes of the current attempt, which must have begun.
+    pub(super) fn tally<T>(&self, access: impl FnOnce(&mut EndTally) -> T) -> T {
+        access(self.now.lock().tally.as_mut().expect("an attempt has begun"))
     }
 
-    /// Whether a rank is on a node: what that node says of it is believed.
+    /// Whether `rank` runs on `node`, and so whether that node's messages about it count.
     pub(super) fn is_on(&self, rank: u32, node: NodeId) -> bool {
         self.now.lock().nodes.get(rank as usize) == Some(&node)
     }
 
-    /// A rank handles errors itself.
     pub(super) fn tolerates(&self) {
         self.tolerates.store(true, Ordering::Release);
     }
 
-    /// Whether some rank does.
     pub(super) fn is_tolerant(&self) -> bool {
         self.tolerates.load(Ordering::Acquire)
     }
 
-    /// Something is put into its tree of files, or may be.
+    /// Records that the job's file tree may be modified.
     pub(super) fn gets_files(&self) {
         self.has_files.store(true, Ordering::Release);
     }
 
-    /// Whether something was.
     pub(super) fn has_files(&self) -> bool {
         self.has_files.load(Ordering::Acquire)
     }
@@ -136,7 +131,7 @@ impl JobCall for JobRun {
     fn note(&self) -> String {
         let now = self.now.lock();
         match now.note.is_empty() {
-            true => format!("{} ranks", self.gang.ranks),
+            true => counted(self.gang.ranks, "rank"),
             false => now.note.clone(),
         }
     }

@@ -1,14 +1,13 @@
-//! What comes on a job's stdin while it runs: its launcher keeps it until rank 0 has read it.
+//! The stdin that is streamed to a running job. The launcher buffers it until rank 0 has read it.
 
 use bytes::{Buf, Bytes, BytesMut};
 
 use crate::wire::calls::INLINE_MAX;
 
-/// Most bytes that are kept unread, of each job.
 const MOST: usize = 256 << 10;
 
-/// The part of a job's stdin that rank 0 has not read. Places are counted from the first byte that
-/// came after the job's input.
+/// The part of a job's stdin that rank 0 has not read. Offsets count from the first byte after the
+/// job's input.
 #[derive(Debug)]
 pub struct JobStdin {
     unread: BytesMut,
@@ -17,13 +16,13 @@ pub struct JobStdin {
 }
 
 impl JobStdin {
-    /// Nothing yet, and nothing to come unless it is open.
+    /// Unless `open`, the stream is at end of file from the start.
     pub fn new(open: bool) -> Self {
         Self { unread: BytesMut::new(), read: 0, over: !open }
     }
 
-    /// Takes the bytes from this place on that are new, as far as there is room; where the next ones
-    /// belong.
+    /// Writes bytes at `offset`, as far as they are new and fit in the buffer. Returns the offset
+    /// for the next write. Idempotent.
     pub fn wrote(&mut self, at: u64, bytes: &[u8], last: bool) -> u64 {
         let end = self.read + self.unread.len() as u64;
         let known = end.checked_sub(at).and_then(|known| usize::try_from(known).ok());
@@ -31,22 +30,23 @@ impl JobStdin {
             return end;
         };
         let fits = new.len().min(MOST - self.unread.len());
-        self.unread.extend_from_slice(new.get(..fits).unwrap_or_default());
+        self.unread.extend_from_slice(&new[..fits]);
         self.over = last && fits == new.len();
         end + fits as u64
     }
 
-    /// The bytes from this place on, and whether these are the last; those before it are forgotten.
+    /// Reads from `offset` and discards all earlier bytes. Also returns whether this is the end of
+    /// the stream.
     pub fn read(&mut self, at: u64) -> (Bytes, bool) {
         let known = usize::try_from(at.saturating_sub(self.read)).unwrap_or(usize::MAX);
         let known = known.min(self.unread.len());
         self.unread.advance(known);
         self.read += known as u64;
-        let part = self.unread.get(..self.unread.len().min(INLINE_MAX)).unwrap_or_default();
+        let part = &self.unread[..self.unread.len().min(INLINE_MAX)];
         (Bytes::copy_from_slice(part), self.over && part.len() == self.unread.len())
     }
 
-    /// Whether a rank that starts anew can read it from its beginning.
+    /// Whether a restarted rank 0 could still read the stream from its start.
     pub fn is_whole(&self) -> bool {
         self.read == 0
     }

@@ -1,5 +1,6 @@
-//! The files of a job: one tree for all of its ranks, filled before they start and read when they have ended. Nodes say
-//! so before they change it: a job without files does not need those who keep them.
+//! The file tree that a job's ranks share. It is populated before they start and collected after
+//! they terminate. Nodes notify the launcher before their first change, so that a job without files
+//! does not depend on the nodes that store trees.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,18 +18,17 @@ use crate::wire::bundle::MAGIC;
 use crate::wire::calls::CallReply;
 use crate::wire::jobs::{JobRequest, wrote};
 
-/// How often the job's launcher is asked.
+/// How many times a node tries to notify the launcher.
 const ASKED: u32 = 3;
-/// Between two questions.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// How long files are kept that whoever started the job did not ask for, and that its output does not have.
+/// How long files are kept that the client did not request and that are not in the output.
 const KEPT: Duration = Duration::from_secs(600);
 
-/// The files of one try at a job. They are forgotten when this is dropped, or some time later.
+/// The files of one attempt of a job. They are deleted when this is dropped, or after [`KEPT`].
 pub struct JobFiles {
     folder: JobFolder,
-    /// What went with the job.
+    /// The files that were submitted with the job.
     given: TreeListing,
     tells_all: bool,
     trees: Arc<dyn FileTrees>,
@@ -36,7 +36,7 @@ pub struct JobFiles {
     job: CallId,
     epoch: u32,
     run: Arc<JobRun>,
-    /// Somebody may still fetch them.
+    /// Whether the client may still fetch the files after the job has completed.
     stay: AtomicBool,
 }
 
@@ -55,14 +55,15 @@ impl Drop for JobFiles {
 }
 
 impl JobFiles {
-    /// Makes the tree of a try at a job, with what went with the job; none where nobody keeps files.
+    /// Creates the tree of an attempt, with the files from the job's input. Returns `None` on a
+    /// node without file storage.
     pub(super) async fn give(
         spec: &CallSpec,
         run: &Arc<JobRun>,
         epoch: u32,
     ) -> Result<Option<JobFiles>, CallError> {
         let Some(trees) = run.jobs.calls.node.files.clone() else { return Ok(None) };
-        let bad = |why: &str| CallError::new(Errno::Inval, format!("the files of the job: {why}"));
+        let bad = |why: &str| CallError::new(Errno::Inval, format!("invalid job files: {why}"));
         let input = JobInput::of(&spec.input).map_err(bad)?;
         let (user, job) = (spec.key.user.clone(), spec.call);
         let (mount, run) = (trees.of_job(&user, job, epoch), run.clone());
@@ -80,15 +81,15 @@ impl JobFiles {
                 FileError::Unavailable => Errno::Unavailable,
                 _ => Errno::Inval,
             };
-            CallError::new(code, format!("the files of the job cannot be kept: {error}"))
+            CallError::new(code, format!("failed to store the job's files: {error}"))
         })?;
         let (given, tells_all) = (folder.list(), input.tells_all);
         let stay = AtomicBool::new(false);
         Ok(Some(JobFiles { folder, given, tells_all, trees, user, job, epoch, run, stay }))
     }
 
-    /// What the ranks left, with an output of rank 0, as the output of the job. If nobody asked for their files, its
-    /// record says how many there are.
+    /// Builds the job's output from rank 0's output and the files that the ranks wrote. If the
+    /// client did not request the files, the job's record says how many there are.
     pub async fn results(&self, output: Bytes, most: u64) -> Result<JobResults, FileError> {
         if self.run.has_files() {
             self.folder.mount.refresh().await?;
@@ -103,7 +104,8 @@ impl JobFiles {
 }
 
 impl Jobs {
-    /// Has the launcher of a job told before this node changes the job's files.
+    /// Arranges for the job's launcher to be notified before this node first changes the job's
+    /// files.
     pub fn announce_changes(self: &Arc<Self>, mount: &TreeMount, job: CallId, launcher: NodeId) {
         let jobs = Arc::downgrade(self);
         mount.first_change.is_told_by(Arc::new(move || {
@@ -116,7 +118,7 @@ impl Jobs {
                         _ => tokio::time::sleep(PAUSE).await,
                     }
                 }
-                // If the launcher is lost, so is the job.
+                // The launcher is unreachable, so the job is lost as well.
                 Err(FileError::Unavailable)
             })
         }));

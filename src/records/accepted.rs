@@ -1,5 +1,6 @@
-//! An accepted call on its home, from its row to the end of that row. One task sees to all of it, and
-//! gives up only when the home's session is over: then another node answers for the call.
+//! A durable call on its coordinator. One task writes the row, runs the call and writes the
+//! outcome. It gives up only when this node's session ends, after which another node adopts the
+//! call.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,24 +23,25 @@ use crate::instance::EndReason;
 use crate::wire::calls::PayloadKind;
 use crate::wire::records::{CallRow, RowAnswer, RowOp};
 
-/// The pause before a row's owner is asked again: the first, and the longest.
+/// The initial and maximum pause before a request to the call store is repeated.
 const AGAIN: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
 
-/// What a request came to: `None` when it made the call, or the row of an earlier one.
+/// `None` if this request created the call, or else the row of an earlier request.
 pub(super) type Acceptance = Result<Option<CallRow>, LedgerError>;
 
-/// A call with the right to begin. That comes before its row.
+/// A durable call that has passed admission control. Admission precedes the row, so that an
+/// acknowledged call is not rejected later.
 pub(super) struct AdmittedCall {
     pub records: Arc<Records>,
     pub root: Arc<RootCall>,
     pub permit: Option<CallPermit>,
     pub entering: AdmissionGuard,
-    /// Whether it can be run a second time at all.
+    /// Whether the call can be retried at all. A job with streamed stdin cannot.
     pub repeatable: bool,
 }
 
 impl AdmittedCall {
-    /// Writes the row of a new call, tells the client, and runs the call.
+    /// Writes the row of a new call, replies to the client, and runs the call.
     pub async fn accept(self, order: Bytes, client: oneshot::Sender<Acceptance>) {
         let add = || self.records.rows.add(&self.root.row, &order);
         let first = add().await;
@@ -47,7 +49,8 @@ impl AdmittedCall {
         if first != Ok(None) {
             let is_unsure = matches!(first, Err(LedgerError::Unavailable(_)));
             tell(client.take(), first);
-            // It may be accepted all the same, and repeats of the request may have been told so.
+            // The write may have committed, and a repeated request may already have been
+            // acknowledged.
             if !is_unsure || persist(&self.records, &self.root.row, add).await != Some(Ok(None)) {
                 return;
             }
@@ -58,7 +61,8 @@ impl AdmittedCall {
         running.await;
     }
 
-    /// Makes this node the home of a call that has a row, in the next term, and starts it.
+    /// Makes this node the coordinator of an existing row under the next token, and starts the
+    /// call.
     pub async fn take(self) {
         let row = &self.root.row;
         let CallRow { home, session, tries, .. } = *row;
@@ -69,14 +73,14 @@ impl AdmittedCall {
         }
     }
 
-    /// Makes the call. The future sees it to its end.
+    /// Starts the call. The returned future waits for its outcome and records it.
     fn begin(self) -> impl Future<Output = ()> {
         let Self { records, root, permit, entering, repeatable } = self;
         let running = RunningRoot::begin(records, root, permit);
         drop(entering);
         async move {
             let end = running.end().await;
-            // Boxed, so that a call is small while it waits.
+            // Boxed, to keep the future small while it waits.
             let concluded = catch_panic(Box::pin(conclude(&running, &end, repeatable))).await;
             if let Err(panic) = &concluded {
                 Box::pin(fail_after_panic(&running, panic)).await;
@@ -90,24 +94,25 @@ impl AdmittedCall {
 /// long as this node has its session.
 async fn fail_after_panic(running: &RunningRoot, panic: &str) {
     let (records, row) = (&running.records, &running.root.row);
-    let error = CallError::new(Errno::Failed, format!("internal error of the runtime: {panic}"));
+    let error = CallError::new(Errno::Failed, format!("internal runtime error: {panic}"));
     persist(records, row, || records.rows.fail(row, error.clone())).await;
 }
 
 fn tell(client: Option<oneshot::Sender<Acceptance>>, answer: Acceptance) {
     if let Some(client) = client {
-        // The call goes on when the client has left.
+        // The call continues if the client has disconnected.
         let _ = client.send(answer);
     }
 }
 
-/// Writes what follows on the end of a try. Returns the call's end if it was this node's to tell.
+/// Records an attempt's outcome in the row, or schedules a retry. Returns the outcome if this node
+/// has made it final.
 async fn conclude(running: &RunningRoot, end: &CallEnd, repeatable: bool) -> Option<Arc<CallEnd>> {
     let RunningRoot { records, root, .. } = running;
     let RootCall { spec, row, .. } = &**root;
     let (mut end, [output, log]) = fetched(running, end).await;
     root.begin_concluding();
-    // The launcher of a job makes further tries itself.
+    // A job's launcher counts its own retries.
     let epoch = spec.role.job().map_or(0, |job| job.record().epoch);
     let tries = end.attempt.max(Attempt(epoch)).tries();
     let next = retries::after(&end, tries, spec.entry.options.retries, &spec.entry.settings);
@@ -124,16 +129,17 @@ async fn conclude(running: &RunningRoot, end: &CallEnd, repeatable: bool) -> Opt
     let mut written = RowEnd::new(root.ended(&records.calls, &end), &output, &log);
     let mut answer = persist(records, row, || records.rows.end(row, &written)).await?;
     if let Err(LedgerError::Full(why)) = answer {
-        // An end without bytes always has room.
+        // An outcome without output and log is exempt from the quota.
         end = end.replaced_by(CallError::new(Errno::Quota, why));
         written = RowEnd::new(root.ended(&records.calls, &end), &Bytes::new(), &Bytes::new());
         answer = persist(records, row, || records.rows.end(row, &written)).await?;
     }
-    // A row is missing when its user was removed.
+    // The row is missing if its user was removed.
     matches!(answer, Ok(RowAnswer::Done(_) | RowAnswer::Missing)).then(|| Arc::new(end))
 }
 
-/// The output and log of a call, and its end: a lost call's, if the output cannot be had.
+/// Fetches the output and log of an attempt. If the output is unavailable, the outcome becomes that
+/// error. An unavailable log is left empty.
 async fn fetched(running: &RunningRoot, end: &CallEnd) -> (CallEnd, [Bytes; 2]) {
     let fetch = |kind| {
         let payload = end.payload(kind);
@@ -149,7 +155,7 @@ async fn fetched(running: &RunningRoot, end: &CallEnd) -> (CallEnd, [Bytes; 2]) 
     }
 }
 
-/// Repeats a request until the owner answers; `None` when the row's session ends first.
+/// Repeats a request until the call store responds. Returns `None` if the row's session ends first.
 pub(super) async fn persist<T, F: Future<Output = Result<T, LedgerError>>>(
     records: &Records,
     row: &CallRow,
@@ -159,7 +165,7 @@ pub(super) async fn persist<T, F: Future<Output = Result<T, LedgerError>>>(
     while records.has_home(row) {
         match ask().await {
             Err(LedgerError::Unavailable(why)) => {
-                tracing::debug!(call = %row.call, why, "the row of a call is not written yet");
+                tracing::debug!(call = %row.call, why, "failed to write a call's row; retrying");
             }
             answer => return Some(answer),
         }

@@ -1,5 +1,5 @@
-//! Accepted calls that nobody answers for: their home is gone, or they are due. The owner of their
-//! rows sees to them.
+//! Adopts durable calls that have no coordinator, because its session has ended or because they
+//! were waiting and are now due. Each node adopts the rows of the shards whose primary it is.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,28 +15,26 @@ use crate::errno::{CallError, Errno};
 use crate::wire::calls::CallRequest;
 use crate::wire::records::{CallRow, RowOp, RowPhase};
 
-/// Most calls that are taken in one round, and at the same time.
 const MOST: usize = 1_000;
 const AT_ONCE: usize = 16;
-/// How long the nodes may take to end earlier tries, before the call is left to the next round.
+/// How long nodes may take to terminate earlier attempts. After that, the call waits for the next
+/// round.
 const CLEAR_TIME: Duration = Duration::from_secs(3);
-/// How long after its request the order of a call without a home may still be written.
+/// How long after its request a row without a coordinator may stay in `Preparing`, in milliseconds.
 const PREPARING_MS: u64 = 120_000;
 
-/// Takes the calls whose rows this node owns.
 pub struct Adopter {
     invoker: Arc<Invoker>,
-    /// One round at a time.
+    /// Allows one round at a time.
     round: Arc<Semaphore>,
 }
 
 impl Adopter {
-    /// Makes its calls through this invoker.
     pub fn new(invoker: Arc<Invoker>) -> Self {
         Self { invoker, round: Arc::new(Semaphore::new(1)) }
     }
 
-    /// Looks for calls that nobody answers for, unless this is under way.
+    /// Starts a round of adoptions in the background, unless one is in progress.
     pub fn look(&self) {
         let node = &self.invoker.records.calls.node;
         let round = self.round.clone().try_acquire_owned().ok();
@@ -47,7 +45,7 @@ impl Adopter {
             let deserted = futures_util::stream::iter(invoker.records.rows.0.deserted(MOST).await);
             let adopted = deserted.for_each_concurrent(AT_ONCE, |row| async move {
                 if let Err(error) = adopt(invoker, &row).await {
-                    tracing::debug!(call = %row.call, %error, "nobody answers for a call yet");
+                    tracing::debug!(call = %row.call, %error, "failed to adopt a call; will retry");
                 }
             });
             adopted.await;
@@ -59,7 +57,7 @@ impl Adopter {
 async fn adopt(invoker: &Invoker, row: &CallRow) -> Result<(), CallError> {
     let rows = &invoker.records.rows;
     if row.phase == RowPhase::Preparing {
-        // Nobody was told that it was accepted.
+        // The call was never acknowledged, so it can be deleted.
         if row.session != 0 || clock::now_ms() > row.requested_us / 1000 + PREPARING_MS {
             rows.change(row, RowOp::Withdraw { term: row.term }).await?;
         }
@@ -76,7 +74,8 @@ async fn adopt(invoker: &Invoker, row: &CallRow) -> Result<(), CallError> {
     }
     let admitted = if was_lost && (tries > order.retries || !order.is_repeatable()) {
         let detail = format!(
-            "{}, which answered for the call, was lost; a function uploaded with --retries is run again",
+            "the call's coordinator {} was lost; upload the function with --retries to retry \
+             such calls",
             row.home
         );
         Err(CallError::new(Errno::HostLost, detail))
@@ -87,7 +86,7 @@ async fn adopt(invoker: &Invoker, row: &CallRow) -> Result<(), CallError> {
     match admitted {
         Ok(call) => call.take().await,
         Err(error) => match error.code {
-            // Another time, or another node.
+            // Transient errors: this node or another one tries again in a later round.
             Errno::Unavailable | Errno::NoMem | Errno::Full | Errno::Quota => return Err(error),
             _ => _ = rows.fail(row, error).await?,
         },
@@ -95,7 +94,7 @@ async fn adopt(invoker: &Invoker, row: &CallRow) -> Result<(), CallError> {
     Ok(())
 }
 
-/// Has every node with a session say that nothing of the earlier tries lives there.
+/// Has every node with a session confirm that it has terminated and fenced the earlier attempts.
 async fn clear_everywhere(invoker: &Invoker, row: &CallRow) -> Result<(), CallError> {
     let calls = &invoker.records.calls;
     let node = &calls.node;
@@ -108,6 +107,6 @@ async fn clear_everywhere(invoker: &Invoker, row: &CallRow) -> Result<(), CallEr
     if !answers.contains(&false) && (is_clear_here || calls.clear(row.call, row.term)) {
         return Ok(());
     }
-    let detail = "a node does not say that it has ended the calls of an earlier try";
+    let detail = "a node has not confirmed that it terminated the call's earlier attempts";
     Err(CallError::new(Errno::Unavailable, detail))
 }

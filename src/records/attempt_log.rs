@@ -13,7 +13,7 @@ use crate::calls::spec::AttemptLog;
 use crate::id::Attempt;
 use crate::wire::records::{CallRow, RowAnswer, RowOp};
 
-/// The attempts of one durable call in one term.
+/// The attempt log of a durable call under one fencing token.
 pub(super) struct RowAttemptLog {
     pub records: Weak<Records>,
     pub row: CallRow,

@@ -1,4 +1,5 @@
-//! The records of plain calls: in the memory of their home, and of the nodes that their id names.
+//! The records of non-durable calls. Each is in the memory of its coordinator, and of the nodes
+//! that rendezvous hashing of its id selects.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,9 +15,9 @@ use crate::wire::calls::CallMessage;
 use crate::wire::records::{CallRow, ListRows};
 use crate::{clock, rendezvous};
 
-/// How many nodes keep a record, beside the home.
+/// The number of nodes that hold a record in addition to its coordinator.
 const COPIES: usize = 2;
-/// A node that connects again is sent the records younger than this, at most so many.
+/// A node that reconnects is sent the records that are younger than this.
 const MISSED: Duration = Duration::from_secs(30);
 const MOST_MISSED: usize = 10_000;
 
@@ -34,12 +35,11 @@ impl RecordCopies {
         Self { node, table: Mutex::new(RecordTable::new(limits)) }
     }
 
-    /// Keeps a record here.
     pub fn keep(&self, stored: StoredRecord) {
         self.table.lock().keep(stored, clock::now());
     }
 
-    /// A node has connected again: sends it the records that it should keep and may have missed.
+    /// Sends a reconnected node the records that it should hold and may have missed.
     pub fn resend(&self, node: NodeId) {
         let recent = self.table.lock().since(clock::now().checked_sub(MISSED), MOST_MISSED);
         for stored in recent.iter().filter(|stored| stored.record.home == self.node.me) {
@@ -49,15 +49,15 @@ impl RecordCopies {
         }
     }
 
-    /// Forgets old records, and sets the gauge.
+    /// Evicts expired records, and updates the gauge.
     pub fn housekeeping(&self) {
         let mut table = self.table.lock();
         table.trim(clock::now());
         metrics::gauge!(RECORDS).set(table.len() as f64);
     }
 
-    /// Sends a record of this node's call to its keepers, and keeps it here: a client that has heard
-    /// of the end may ask before the others have it.
+    /// Sends a record to its holders, and also stores it here, because a client that has seen the
+    /// outcome may request the record before it reaches them.
     pub(super) fn publish(&self, stored: StoredRecord) {
         let keepers = self.keepers(stored.record.call).into_iter();
         keepers.filter(|node| *node != self.node.me).for_each(|node| self.send(node, &stored));
@@ -68,7 +68,8 @@ impl RecordCopies {
         self.table.lock().get(call).cloned()
     }
 
-    /// The newest records that a list asks for. Only those are copied: there may be 100,000.
+    /// Returns the newest records that match `list`. Only those are cloned, as the table may have
+    /// 100,000.
     pub(super) fn list(&self, list: &ListRows) -> Vec<CallRow> {
         let table = self.table.lock();
         let mut fitting: Vec<_> = table.iter().filter(|stored| stored.fits(list)).collect();
@@ -83,7 +84,7 @@ impl RecordCopies {
         self.table.lock().forget_user(user.as_str());
     }
 
-    /// The nodes that keep a call's record: the first with a live session, by rendezvous hashing.
+    /// The nodes that hold a call's record: the first with a live session, by rendezvous hashing.
     pub(super) fn keepers(&self, call: CallId) -> Vec<NodeId> {
         let weight = |node| rendezvous::call_weight(call, node);
         let mut nodes = rendezvous::ranked(self.node.registry.keepers(), weight);
@@ -94,7 +95,7 @@ impl RecordCopies {
     fn send(&self, node: NodeId, stored: &StoredRecord) {
         let message = CallMessage::Keep(Box::new(stored.record.clone()));
         if let Err(error) = self.node.net.send(node, &message, stored.body()) {
-            tracing::debug!(%error, "a record could not be sent to a node that keeps it");
+            tracing::debug!(%error, "failed to replicate a call record");
         }
     }
 }

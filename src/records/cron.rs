@@ -1,13 +1,13 @@
-//! When a schedule is due. Pure.
+//! Computes the due times of a schedule. Pure.
 //!
-//! The crate `croner` parses and evaluates the rules. Its defaults differ from Vixie cron in two
-//! points, so both are chosen for each rule:
+//! The `croner` crate parses and evaluates the rules. Its defaults differ from Vixie cron in two
+//! respects, so both are configured for each rule:
 //!
 //! - If the day of the month or the weekday begins with `*`, a day must match both fields;
-//!   otherwise either.
-//! - If the minute or the hour begins with `*`, the rule follows the wall clock through changes of
-//!   daylight saving time. Otherwise a skipped time is due right after the gap, and a repeated
-//!   time only once.
+//!   otherwise it must match either.
+//! - If the minute or the hour begins with `*`, the rule follows the wall clock through daylight
+//!   saving changes. Otherwise a skipped time is due right after the gap, and a repeated time is
+//!   due only once.
 
 use croner::parser::{CronParser, FixedTimeRule};
 use croner::{Cron, CronError};
@@ -15,13 +15,13 @@ use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
 use serde::{Deserialize, Serialize};
 
-/// When a schedule is due, as it is stored.
+/// A cron expression with its time zone, as it is stored.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct ScheduleRule {
-    /// Minute, hour, day of the month, month and weekday, as in a crontab. A sixth field, in
-    /// front, is the second; a seventh, at the end, the year.
+    /// Minute, hour, day of the month, month and weekday, as in a crontab. An optional sixth field
+    /// at the front is the second, and a seventh at the end is the year.
     pub cron: String,
-    /// The zone of these, as in `Europe/Berlin`; UTC when empty.
+    /// A time zone such as `Europe/Berlin`; empty means UTC.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub zone: String,
     /// Whether the two day fields combine as in Vixie cron. Rules that earlier releases stored
@@ -33,16 +33,10 @@ pub struct ScheduleRule {
 /// Why a rule cannot be evaluated.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
-    /// The expression is not valid.
     #[error("invalid cron expression `{cron}`: {why}")]
-    Expression {
-        /// The expression.
-        cron: String,
-        /// What is wrong with it.
-        why: String,
-    },
-    /// The time zone database of this node lacks the zone.
-    #[error("the node knows no time zone `{0}`: use a name as in Europe/Berlin")]
+    Expression { cron: String, why: String },
+    /// The zone is not in this node's time zone database.
+    #[error("unknown time zone `{0}` on this node; use an IANA name such as Europe/Berlin")]
     Zone(String),
 }
 
@@ -52,12 +46,12 @@ impl ScheduleRule {
         Self { cron, zone, vixie_days: true }
     }
 
-    /// The first due time after this one, in milliseconds since 1970; `None` if there is none.
+    /// The first due time after `after_ms`, in milliseconds since 1970; `None` if there is none.
     pub fn next(&self, after_ms: u64) -> Result<Option<u64>, RuleError> {
         self.find(after_ms, |cron, from| cron.find_next_occurrence(from, false))
     }
 
-    /// The last due time up to and including this one.
+    /// The last due time up to and including `until_ms`.
     pub(super) fn last(&self, until_ms: u64) -> Result<Option<u64>, RuleError> {
         self.find(until_ms, |cron, from| cron.find_previous_occurrence(from, true))
     }

@@ -1,4 +1,4 @@
-//! Reading what a call prints while it runs, from any node.
+//! Streams the log of a running call, from any node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,15 +13,15 @@ use crate::id::{Attempt, CallId, NodeId};
 use crate::jobs::JobRun;
 use crate::wire::calls::{CallReply, CallRequest, INLINE_MAX, PayloadKind};
 
-/// Between two looks at a call that has printed nothing new: at first, and at most.
+/// The initial and maximum polling interval while a call prints nothing.
 const POLL: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
 
-/// Reads what a call prints, part by part. When the call is tried again, that try follows.
+/// Reads a call's log in chunks. If the call is retried, the next attempt's log follows.
 pub struct LogFollower {
     records: Arc<Records>,
     call: CallId,
     attempt: Attempt,
-    /// Bytes of that attempt that were read.
+    /// The number of bytes read from the log of `attempt`.
     at: usize,
     source: FollowedLog,
 }
@@ -31,14 +31,14 @@ enum FollowedLog {
     Job(Arc<JobRun>),
     /// The node that runs the call.
     Node(NodeId),
-    /// Its record says where it runs, or has the rest.
+    /// The call's record, which says where the call runs or has the rest of the log.
     Record,
-    /// All was read.
+    /// The whole log has been read.
     Over,
 }
 
 impl LogFollower {
-    /// Follows a call. `FAASM_ENOENT` when no node knows it.
+    /// Starts to follow a call. Fails with `FAASM_ENOENT` if no node knows it.
     pub async fn of(records: &Arc<Records>, call: CallId) -> Result<Self, CallError> {
         records.record(call).await?;
         Ok(Self::new(records.clone(), call))
@@ -49,7 +49,7 @@ impl LogFollower {
         Self { records, call, attempt: Attempt(0), at: 0, source }
     }
 
-    /// The next part; `None` when there is no more.
+    /// Returns the next chunk, or `None` at the end of the log.
     pub async fn next(&mut self) -> Result<Option<Bytes>, CallError> {
         let mut backoff = Backoff::new(POLL.0, POLL.1);
         loop {
@@ -87,7 +87,7 @@ impl LogFollower {
         }
     }
 
-    /// Finds out where the call runs; or returns the rest of its log, if it has ended.
+    /// Finds out where the call runs, or returns the rest of its log if it has completed.
     async fn look_up(&mut self) -> Result<(Bytes, bool), CallError> {
         let stored = self.records.stored(self.call).await?;
         if stored.record.attempt > self.attempt {
@@ -103,7 +103,7 @@ impl LogFollower {
     }
 }
 
-/// A plain call that is cancelled when this is dropped before its end.
+/// A non-durable call with a streamed log. Dropping it before it completes cancels the call.
 pub struct StreamedCall {
     root: Arc<RootCall>,
     follower: LogFollower,
@@ -114,12 +114,11 @@ impl StreamedCall {
         Self { follower: LogFollower::new(records, root.spec.call), root }
     }
 
-    /// Its id.
     pub fn call(&self) -> CallId {
         self.root.spec.call
     }
 
-    /// The next part of what it prints; `None` once its record says how it ended.
+    /// Returns the next chunk of the log, or `None` once the call's outcome is recorded.
     pub async fn next(&mut self) -> Option<Bytes> {
         let part = self.follower.next().await.ok().flatten();
         if part.is_none() {
@@ -138,7 +137,7 @@ impl Drop for StreamedCall {
 }
 
 impl Records {
-    /// What an attempt that is on this node has printed, from a byte on.
+    /// Reads the log of an attempt on this node, starting at offset `from`.
     pub fn printed_here(&self, call: CallId, attempt: Attempt, from: u64) -> (CallReply, Bytes) {
         let from = usize::try_from(from).unwrap_or(usize::MAX);
         let Some(live) = self.calls.live(call).filter(|live| live.attempt == attempt) else {

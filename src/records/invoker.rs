@@ -1,4 +1,4 @@
-//! Makes root calls for clients.
+//! Creates root calls for clients.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,21 +25,22 @@ use crate::instance::EndReason;
 use crate::wire::calls::PayloadKind;
 use crate::wire::records::{CallRow, RowPhase};
 
-/// How much longer than the call itself its end may take to be recorded and read.
+/// How long after a call's deadline its outcome may take to be recorded and read.
 const RECORDED: Duration = Duration::from_secs(5);
 
-/// Makes root calls, with this node as their home.
+/// Creates root calls, with this node as their coordinator.
 pub struct Invoker {
     pub(super) records: Arc<Records>,
-    /// The time of the last request. With the home it names a request, so none is given twice.
+    /// The timestamp of the last request. It is strictly increasing, because together with the
+    /// coordinator it identifies a request.
     requested_us: AtomicU64,
 }
 
-/// A plain call while its client waits. When this is dropped before the call's end, a task takes
-/// over to keep its record.
+/// A non-durable call whose client is waiting. If this is dropped before the call completes, a
+/// background task publishes its record.
 struct AwaitedRoot {
     running: Arc<RunningRoot>,
-    /// Whether being dropped means that the client has left.
+    /// Whether a drop means that the client has disconnected, which cancels the call.
     cancels: bool,
 }
 
@@ -58,13 +59,13 @@ impl Drop for AwaitedRoot {
 }
 
 impl Invoker {
-    /// Makes calls whose records are these.
     pub fn new(records: Arc<Records>) -> Arc<Self> {
         Arc::new(Self { records, requested_us: AtomicU64::new(0) })
     }
 
-    /// Makes a call and waits for its end. Dropping the future cancels it, unless it has a key.
-    /// `Err` when the call was not taken (no such function, no room, no quorum).
+    /// Creates a call and waits for its outcome. Dropping the future cancels the call, unless it
+    /// has an idempotency key. Fails if the call is not admitted: the function does not exist, or
+    /// there is no capacity or quorum.
     pub async fn invoke(&self, request: InvokeRequest) -> Result<FinishedCall, CallError> {
         if request.idempotency.is_some() {
             return Box::pin(self.invoke_keyed(request)).await;
@@ -74,7 +75,7 @@ impl Invoker {
         self.finished(&awaited.running.root.spec, &end).await
     }
 
-    /// Makes a plain call whose log is read while it runs.
+    /// Creates a non-durable call whose log is streamed while it runs.
     pub async fn stream(&self, request: InvokeRequest) -> Result<StreamedCall, CallError> {
         let mut awaited = self.begin_plain(request).await?;
         awaited.cancels = false;
@@ -83,12 +84,12 @@ impl Invoker {
         Ok(StreamedCall::new(self.records.clone(), root))
     }
 
-    /// Makes a call, and returns once it is accepted: its row is on the disks of a majority.
+    /// Creates a durable call, and returns once its row is committed.
     pub async fn submit(&self, request: InvokeRequest) -> Result<CallId, CallError> {
         Ok(self.accept(request).await?.0.spec.call)
     }
 
-    /// Accepts a call that begins at this time, in milliseconds since 1970.
+    /// Creates a durable call that starts at `due_ms`, in milliseconds since 1970.
     pub async fn submit_at(
         &self,
         request: InvokeRequest,
@@ -100,7 +101,7 @@ impl Invoker {
         same_function(known.as_ref(), &row).map(|()| row.call)
     }
 
-    /// Runs a call again that failed, as a new one.
+    /// Submits a failed durable call again, as a new call.
     pub async fn retry(&self, call: CallId) -> Result<CallId, CallError> {
         let (code, detail) = match self.records.rows.get(call).await? {
             Some((row, _)) if row.phase == RowPhase::Failed && row.order > 0 => {
@@ -108,17 +109,17 @@ impl Invoker {
                 if order.is_repeatable() {
                     return self.submit(order.request(&row, input)?).await;
                 }
-                (Errno::Inval, "the stdin of this job was not kept: start it with `faasm mpirun`")
+                (Errno::Inval, "cannot retry a job with streamed stdin; use `faasm mpirun`")
             }
             Some((row, _)) if row.is_over() => (
                 Errno::Inval,
-                "the call did well: only those that failed are kept with their input",
+                "cannot retry a call that succeeded; only failed calls keep their input",
             ),
-            Some(_) => (Errno::Again, "the call has not ended; wait for it"),
+            Some(_) => (Errno::Again, "the call has not completed; wait for it"),
             None => (
                 Errno::NoEnt,
-                "there is no record of it: only calls made with async, a key or a schedule can be \
-                 run again",
+                "the call has no durable record; only calls that are asynchronous, scheduled or \
+                 have an idempotency key can be retried",
             ),
         };
         Err(CallError::new(code, detail))
@@ -138,7 +139,7 @@ impl Invoker {
         Ok(awaited)
     }
 
-    /// Waits for the end of the call with this key, whichever request made it.
+    /// Waits for the outcome of the call with this idempotency key, whichever request created it.
     async fn invoke_keyed(&self, request: InvokeRequest) -> Result<FinishedCall, CallError> {
         let (root, is_new) = self.accept(request).await?;
         let call = root.spec.call;
@@ -147,11 +148,11 @@ impl Invoker {
         if is_new && let Ok(Some(end)) = tokio::time::timeout_at(until, root.settled.wait()).await {
             return self.finished(&root.spec, end).await;
         }
-        // With its input, and the place of a job in its queue.
+        // Release the input, and a job's queue entry.
         drop(root);
         let stored = self.records.wait_stored(call, clock::left(deadline)).await?;
         let Some(result) = stored.record.result.clone() else {
-            return Err(CallError::new(Errno::TimedOut, "the call with this key still runs"));
+            return Err(CallError::new(Errno::TimedOut, "the call with this key is still running"));
         };
         let output = match result {
             Ok(_) => self.records.payload(&stored, PayloadKind::Output).await?,
@@ -170,7 +171,8 @@ impl Invoker {
         Ok(FinishedCall { call, node: end.node, result: end.result.clone(), output })
     }
 
-    /// Accepts a call; `false` when an earlier request did. It goes on when the client leaves.
+    /// Creates a durable call, which continues if the client disconnects. The flag is `false` if an
+    /// earlier request created it.
     async fn accept(&self, request: InvokeRequest) -> Result<(Arc<RootCall>, bool), CallError> {
         let (job, timeout) = (request.job.clone(), request.timeout);
         let admitted = self.admit(request, None)?;
@@ -182,7 +184,7 @@ impl Invoker {
         same_function(known.as_ref(), &root.row).map(|()| (root, known.is_none()))
     }
 
-    /// The right to begin an accepted call: a new one, or the next term of one that has a row.
+    /// Runs admission control for a new durable call, or an adopted one whose new row is `next`.
     pub(super) fn admit(
         &self,
         request: InvokeRequest,
@@ -208,7 +210,7 @@ impl Invoker {
         Ok(AdmittedCall { records, root: RootCall::new(spec, row), permit, entering, repeatable })
     }
 
-    /// The row and order of a call that is nobody's until it is due.
+    /// Builds the row and stored spec of a call that has no coordinator until it is due.
     pub(super) fn waiting_row(
         &self,
         request: InvokeRequest,
@@ -247,11 +249,12 @@ impl Invoker {
     }
 }
 
-/// Refuses a key that was used for another function: that is a mistake, not a repeated request.
+/// Rejects an idempotency key that was used for another function, which is a mistake rather than a
+/// repeated request.
 fn same_function(known: Option<&CallRow>, new: &CallRow) -> Result<(), CallError> {
     let Some(known) = known.filter(|known| known.name != new.name) else { return Ok(()) };
     let detail = format!(
-        "this Idempotency-Key was used for a call of {}: take another for {}",
+        "this Idempotency-Key was already used for a call to {}; use a different key for {}",
         known.name, new.name
     );
     Err(CallError::new(Errno::Exist, detail))

@@ -1,4 +1,5 @@
-//! The rows of accepted calls, as a client of their owners sees them. Long bytes go piece by piece.
+//! The client of the call store, which holds the rows of durable calls. Large specs and outcomes
+//! are transferred in chunks.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,20 +18,19 @@ use crate::wire::records::{
     CallRow, ListRows, MAX_ROW_PIECE, RowAnswer, RowOp, RowPhase, RowRequest,
 };
 
-/// The term of a call's first home.
+/// The fencing token of a call's first coordinator.
 pub(super) const FIRST_TERM: u32 = 1;
 /// How long a listing waits for nodes and shards: long enough for a failover.
 pub(super) const LIST_TIME: Duration = Duration::from_secs(6);
-/// Slowest rate at which the bytes of a call are expected to travel, in bytes a second.
+/// The lowest expected throughput for a call's data, in bytes per second.
 const SLOWEST: u64 = 4 << 20;
 
-/// Why the ledger did not answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LedgerError {
-    /// No majority, or no time. A change may have been made, or may still be.
+    /// There was no quorum, or the request timed out. The result of a write is indeterminate.
     #[error("{0}")]
     Unavailable(String),
-    /// The user's quota, or the disks, have no room.
+    /// The user's quota is exhausted, or the disks are full.
     #[error("{0}")]
     Full(String),
 }
@@ -39,7 +39,7 @@ impl From<LedgerError> for CallError {
     fn from(error: LedgerError) -> Self {
         match error {
             LedgerError::Unavailable(why) => {
-                let detail = format!("the record of the call cannot be reached: {why}; try again");
+                let detail = format!("failed to access the call's record: {why}; try again");
                 Self::new(Errno::Unavailable, detail)
             }
             LedgerError::Full(why) => Self::new(Errno::Quota, why),
@@ -47,14 +47,14 @@ impl From<LedgerError> for CallError {
     }
 }
 
-/// The error of a listing that would lack entries.
+/// The error of a listing that would be missing entries.
 pub(super) fn incomplete_listing(why: impl std::fmt::Display) -> CallError {
     CallError::new(Errno::Unavailable, format!("the listing would be incomplete: {why}; try again"))
 }
 
-/// The rows of all accepted calls.
+/// The replicated store of the rows of all durable calls.
 pub trait CallLedger: Send + Sync {
-    /// Asks the owner of a row, with the bytes beside the request; repeats that until the deadline.
+    /// Sends a request to the primary of a row's shard, and retries until the deadline.
     fn ask(
         &self,
         request: RowRequest,
@@ -62,27 +62,27 @@ pub trait CallLedger: Send + Sync {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<(RowAnswer, Bytes), LedgerError>>;
 
-    /// Rows that this node owns and nobody answers for, at most so many: their home's session is over, or
-    /// they are due.
+    /// Returns up to `limit` rows of this node's shards that need a coordinator, because its
+    /// session has ended or they are due.
     fn deserted(&self, most: usize) -> BoxFuture<'_, Vec<CallRow>>;
 
-    /// Lists the rows of all shards, the newest first. Fails if a shard is not served by the deadline.
+    /// Lists the rows of all shards, newest first. Fails if a shard is not served by the deadline.
     fn list(
         &self,
         list: ListRows,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Vec<CallRow>, LedgerError>>;
 
-    /// Forgets the rows that this node owns of a user's requests before a time, in microseconds.
+    /// Deletes from this node's shards the rows that a user requested before `before_us`.
     fn forget_user(&self, user: &Name, before_us: u64);
 }
 
-/// The deadline of an operation on so many bytes.
+/// The deadline of an operation that transfers `bytes`.
 pub(super) fn deadline_for(bytes: u64) -> Instant {
     clock::now() + ASK_TIME + Duration::from_millis(bytes.saturating_mul(1000) / SLOWEST)
 }
 
-/// An end as it is written. Every repeat writes the same, so that the owner knows it for one.
+/// An encoded outcome. It is built once, so that the store can recognise a repeated write.
 pub(super) struct RowEnd {
     bytes: Bytes,
     ended_ms: u64,
@@ -91,7 +91,6 @@ pub(super) struct RowEnd {
 }
 
 impl RowEnd {
-    /// The end that a record tells, with the call's output and log.
     pub fn new(record: CallRecord, output: &Bytes, log: &Bytes) -> Self {
         Self {
             ended_ms: clock::now_ms(),
@@ -102,11 +101,11 @@ impl RowEnd {
     }
 }
 
-/// Whole operations on rows. Each may be repeated.
+/// Operations on whole rows. All are idempotent.
 pub(super) struct RowClient(pub Arc<dyn CallLedger>);
 
 impl RowClient {
-    /// A row with the first bytes of its end; `None` unless the call was accepted.
+    /// Returns a row with the first chunk of its outcome, or `None` if it is missing or incomplete.
     pub async fn get(&self, call: CallId) -> Result<Option<(CallRow, Bytes)>, LedgerError> {
         let request = RowRequest { call, user: String::new(), op: RowOp::Get };
         Ok(match self.0.ask(request, Bytes::new(), deadline_for(0)).await? {
@@ -115,7 +114,7 @@ impl RowClient {
         })
     }
 
-    /// A row in any phase with the first piece of its order, both read at the same moment.
+    /// Atomically reads a row in any phase and the first chunk of its stored spec.
     pub async fn peek(&self, call: CallId) -> Result<Option<(CallRow, Bytes)>, LedgerError> {
         let op = RowOp::Read { order: true, from: 0 };
         let request = RowRequest { call, user: String::new(), op };
@@ -125,17 +124,17 @@ impl RowClient {
         })
     }
 
-    /// Lists the rows of all shards, the newest first.
+    /// Lists the rows of all shards, newest first.
     pub async fn list(&self, list: ListRows) -> Result<Vec<CallRow>, CallError> {
         self.0.list(list, clock::now() + LIST_TIME).await.map_err(incomplete_listing)
     }
 
-    /// Changes a row.
+    /// Applies an operation that has no body.
     pub async fn change(&self, row: &CallRow, op: RowOp) -> Result<RowAnswer, LedgerError> {
         self.write(row, op, Bytes::new(), deadline_for(0)).await
     }
 
-    /// Adds a row with its order. Returns the row of an earlier request, if there is one.
+    /// Adds a row with its stored spec. Returns the row of an earlier request, if there is one.
     pub async fn add(&self, row: &CallRow, order: &Bytes) -> Result<Option<CallRow>, LedgerError> {
         let until = deadline_for(order.len() as u64);
         let term = row.term;
@@ -158,12 +157,12 @@ impl RowClient {
         match answer? {
             RowAnswer::Done(_) => Ok(None),
             RowAnswer::Other(known) if known.phase != RowPhase::Preparing => Ok(Some(known)),
-            _ => Err(LedgerError::Unavailable("its input has not been written whole".into())),
+            _ => Err(LedgerError::Unavailable("the call's input is incomplete".into())),
         }
     }
 
-    /// Atomically replaces the schedule `old`. Returns `false` if that has changed meanwhile; what
-    /// was staged of a large order is then reused by the next try.
+    /// Atomically replaces the schedule `old`. Returns `false` if it has changed in the meantime;
+    /// the next try then reuses the chunks that were staged.
     pub async fn replace(
         &self,
         old: &CallRow,
@@ -184,7 +183,7 @@ impl RowClient {
         Ok(matches!(self.write(new, op, piece(order, from), until).await?, RowAnswer::Done(_)))
     }
 
-    /// Ends a call in the term of this row.
+    /// Writes a call's outcome under the fencing token of `row`.
     pub async fn end(&self, row: &CallRow, end: &RowEnd) -> Result<RowAnswer, LedgerError> {
         let RowEnd { ref bytes, ended_ms, code, node } = *end;
         let until = deadline_for(bytes.len() as u64);
@@ -201,7 +200,8 @@ impl RowClient {
         self.write(row, op, piece(bytes, from), until).await
     }
 
-    /// Ends a call that nobody answers for. Returns `false` if some node has taken it meanwhile.
+    /// Fails a call that has no coordinator. Returns `false` if a node has adopted it in the
+    /// meantime.
     pub async fn fail(&self, row: &CallRow, error: CallError) -> Result<bool, LedgerError> {
         let mut record = StoredRecord::of_row(row).record;
         record.phase = CallPhase::Done;
@@ -213,21 +213,21 @@ impl RowClient {
         Ok(!matches!(answer, RowAnswer::Other(row) if !row.is_over()))
     }
 
-    /// How a call is to be run, and its input.
+    /// Reads a call's stored spec and input.
     pub async fn order(&self, row: &CallRow) -> Result<(CallOrder, Bytes), CallError> {
-        // A schedule can be replaced between two pieces, and then has another term.
+        // A schedule can be replaced between two chunks, which changes its token.
         let is_same = |now: &CallRow| (now.term, now.requested_us) == (row.term, row.requested_us);
         let op = |from| RowOp::Read { order: true, from };
         CallOrder::decode(&self.read(row.call, op, row.order, is_same).await?)
     }
 
-    /// Reads bytes of a call's end.
+    /// Reads a range of a call's encoded outcome.
     pub async fn read_end(&self, call: CallId, from: u64, len: u64) -> Result<Bytes, LedgerError> {
         let op = |read| RowOp::Read { order: false, from: from + read };
         self.read(call, op, len, |_| true).await
     }
 
-    /// Reads `len` bytes; `op` requests the piece that follows so many of them.
+    /// Reads `len` bytes. `op` builds the request for the chunk at an offset.
     async fn read(
         &self,
         call: CallId,
@@ -241,7 +241,7 @@ impl RowClient {
             let request = RowRequest { call, user: String::new(), op: op(all.len() as u64) };
             let (answer, piece) = self.0.ask(request, Bytes::new(), until).await?;
             if piece.is_empty() || !matches!(&answer, RowAnswer::Done(row) if is_same(row)) {
-                return Err(LedgerError::Unavailable("its bytes are not there any more".into()));
+                return Err(LedgerError::Unavailable("the data was replaced or deleted".into()));
             }
             all.extend_from_slice(&piece[..piece.len().min(len as usize - all.len())]);
         }

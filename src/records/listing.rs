@@ -1,4 +1,4 @@
-//! Lists of calls, put together from all nodes. A listing is complete or fails.
+//! Lists calls across all nodes. A listing is either complete or fails.
 
 use std::time::Duration;
 
@@ -10,12 +10,12 @@ use crate::id::{CallId, Name};
 use crate::wire::calls::{CallPhase, CallReply, CallRequest, CallSummary};
 use crate::wire::records::{CallRow, ListRows, MAX_ROWS};
 
-/// Pause before the nodes are asked again because one of them did not answer.
+/// The pause before a listing is repeated because a node did not respond.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
 impl Records {
-    /// The first `most` queued or running calls of a user, or of all, after a position. They are
-    /// sorted by their time and id. The time moves forward when a call starts, so the next page may
+    /// Returns the first `limit` queued or running calls after a position, of one user or of all.
+    /// They are sorted by time and id. A call's time advances when it starts, so the next page may
     /// repeat a call.
     pub async fn living(
         &self,
@@ -26,7 +26,7 @@ impl Records {
         let user = user.map(Name::as_str);
         let mut all = Vec::new();
         while all.len() < most {
-            // More would not fit into one message.
+            // A larger page would not fit in one message.
             let wanted = (most - all.len()).min(MAX_ROWS as usize);
             let mut calls = self.summaries_here(user, after, wanted);
             let request = CallRequest::List(wanted as u32, user.map(str::to_owned), after);
@@ -48,7 +48,7 @@ impl Records {
         Ok(all)
     }
 
-    /// This node's part of that.
+    /// This node's part of [`Self::living`].
     pub fn summaries_here(
         &self,
         user: Option<&str>,
@@ -71,7 +71,7 @@ impl Records {
             living.select_nth_unstable_by_key(most, |(position, _)| *position);
             living.truncate(most);
         }
-        // With the time by which it was selected, even if it has started since.
+        // Report the time by which the call was selected, even if it has started since.
         let me = self.calls.node.me;
         living
             .iter()
@@ -79,7 +79,7 @@ impl Records {
             .collect()
     }
 
-    /// Root calls that live or have ended, the newest first.
+    /// Lists running and completed root calls, newest first.
     pub async fn recorded_calls(&self, list: ListRows) -> Result<Vec<CallRow>, CallError> {
         let request = CallRequest::Recorded(list.clone());
         let (mut rows, others) =
@@ -106,7 +106,7 @@ impl Records {
                 _ if !node.registry.session_is_live() => {
                     "this node has no session with a majority of the cluster".to_owned()
                 }
-                Some(silent) => format!("node {silent} does not answer"),
+                Some(silent) => format!("node {silent} is not responding"),
                 None => return Ok(answers.into_iter().map(|(_, reply, _)| reply).collect()),
             };
             if clock::now() + ASK_AGAIN >= deadline {
@@ -116,7 +116,7 @@ impl Records {
         }
     }
 
-    /// The plain calls among them that this node remembers or answers for.
+    /// Lists the non-durable calls that this node coordinates or has records of.
     pub fn remembered(&self, list: &ListRows) -> Vec<CallRow> {
         let is_older =
             |row: &CallRow| list.after.is_none_or(|at| (row.requested_us, row.call) < at);

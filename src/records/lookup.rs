@@ -1,4 +1,4 @@
-//! Questions about one call, on any node: its record, output and log.
+//! Looks up the record, output and log of a call, from any node.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -18,43 +18,44 @@ use crate::id::{CallId, Name, NodeId};
 use crate::wire::calls::{CallRecord, CallReply, CallRequest, INLINE_MAX, PayloadKind, PayloadRef};
 use crate::wire::records::CallRow;
 
-/// How long one node is waited for where others may know as much.
+/// How long to wait for one node before also asking the others.
 const SOON: Duration = Duration::from_millis(500);
-/// How often a call of another node is looked at while its end is awaited, at first and at most.
+/// The initial and maximum polling interval while waiting for a call on another node.
 const POLL: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
 
 impl Records {
-    /// The record of a call, from whichever node has it. `FAASM_ENOENT` when none does.
+    /// Returns the record of a call from whichever node has it. Fails with `FAASM_ENOENT` if none
+    /// does.
     pub async fn record(&self, call: CallId) -> Result<CallRecord, CallError> {
         self.stored(call).await.map(|stored| stored.record)
     }
 
-    /// Waits at most `wait` for the call's end; returns the record as it is then.
+    /// Waits at most `timeout` for a call to complete, and returns its record at that time.
     pub async fn wait(&self, call: CallId, wait: Duration) -> Result<CallRecord, CallError> {
         self.wait_stored(call, wait).await.map(|stored| stored.record)
     }
 
-    /// The output of a call that ended. A call that failed returns its error.
+    /// Returns the output of a completed call, or its error if it failed.
     pub async fn output(&self, call: CallId) -> Result<Bytes, CallError> {
         let stored = self.stored(call).await?;
         stored.record.result.clone().transpose()?;
         self.payload(&stored, PayloadKind::Output).await
     }
 
-    /// What a call left as its output, however it ended.
+    /// Returns the output of a completed call, even if it failed.
     pub async fn last_output(&self, call: CallId) -> Result<Bytes, CallError> {
         self.payload(&self.stored(call).await?, PayloadKind::Output).await
     }
 
-    /// The log of a call that has ended.
+    /// Returns the log of a completed call.
     pub async fn log(&self, call: CallId) -> Result<Bytes, CallError> {
         self.payload(&self.stored(call).await?, PayloadKind::Log).await
     }
 
-    /// Whether a call belongs to this user. Another user's call is answered like one that does not
-    /// exist: with the same words, and after asking the same nodes, so that nobody learns of it.
-    /// The same holds for calls made before `since_ms` (milliseconds since 1970): they belonged to
-    /// an earlier user of the same name.
+    /// Checks that a call belongs to `user`. Another user's call is treated like one that does not
+    /// exist, with the same error and after querying the same nodes, so that its existence does not
+    /// leak. The same applies to calls from before `since_ms` (milliseconds since 1970), which
+    /// belonged to an earlier user of the same name.
     pub async fn owned_by(
         &self,
         call: CallId,
@@ -78,7 +79,7 @@ impl Records {
         Err(row.err().map_or_else(|| self.not_found(call, &answered), CallError::from))
     }
 
-    /// What this node itself knows of a call.
+    /// Looks up a call without contacting other nodes.
     pub fn lookup_here(&self, call: CallId) -> Option<StoredRecord> {
         let node = &self.calls.node;
         if let Some(root) = self.root(call) {
@@ -94,7 +95,7 @@ impl Records {
         })
     }
 
-    /// Whether some node answers for a call, as far as this one has heard.
+    /// Whether a row has a coordinator whose session is not known to have ended.
     pub(super) fn has_home(&self, row: &CallRow) -> bool {
         row.session != 0 && !self.calls.node.registry.session_is_over(row.home, row.session)
     }
@@ -108,7 +109,7 @@ impl Records {
         let mut backoff = Backoff::new(POLL.0, POLL.1);
         loop {
             if let Some(root) = self.root(call) {
-                // Whether it ended or the time is up: its record tells.
+                // The record shows whether the call completed or the wait timed out.
                 let _ = tokio::time::timeout_at(clock::at(until), root.settled.wait()).await;
             }
             let found = self.stored(call).await;
@@ -126,14 +127,14 @@ impl Records {
         }
     }
 
-    /// The output or log of a record, for a client.
+    /// Fetches the output or log of a record for a client.
     pub(super) async fn payload(
         &self,
         stored: &StoredRecord,
         kind: PayloadKind,
     ) -> Result<Bytes, CallError> {
         if !stored.has_ended() {
-            return Err(CallError::new(Errno::Again, "the call has not ended; wait for it"));
+            return Err(CallError::new(Errno::Again, "the call has not completed; wait for it"));
         }
         let call = stored.record.call;
         let user = Name::new(&stored.record.user);
@@ -155,8 +156,8 @@ impl Records {
         self.for_client(&user, call, place.len(), bytes).await
     }
 
-    /// Large bytes count to what the user's calls hold here until the client has read them, which
-    /// may be never; small ones are bounded with the connections.
+    /// Counts a large payload against the user's memory budget until the client has read it, which
+    /// may never happen. Small payloads are bounded by the number of connections.
     pub(super) async fn for_client(
         &self,
         user: &Name,
@@ -169,17 +170,17 @@ impl Records {
         }
         let accounts = &self.calls.accounts;
         let share = accounts.budget.take(&accounts.user(user), len as usize).map_err(|error| {
-            let detail = format!("{}; {call} has ended and can be asked for it", error.detail);
+            let detail = format!("{}; {call} has completed, so request it again", error.detail);
             CallError::new(error.code, detail)
         })?;
         Ok(share.around(bytes.await?))
     }
 
-    /// The record of a call with its short bytes: of an accepted call from its row, else from
-    /// whichever node remembers it.
+    /// Returns the record of a call with its inline payloads: from the row of a durable call, or
+    /// else from whichever node has it in memory.
     pub(super) async fn stored(&self, call: CallId) -> Result<StoredRecord, CallError> {
         let node = &self.calls.node;
-        // A home whose session is over does not know what became of its call.
+        // A coordinator whose session has ended does not know the outcome of its call.
         let is_lost = |stored: &StoredRecord| {
             let CallRecord { home, home_session, .. } = stored.record;
             !stored.has_ended() && node.registry.session_is_over(home, home_session)
@@ -194,27 +195,27 @@ impl Records {
             match tokio::time::timeout(SOON, &mut accepted).await {
                 Ok(Ok(Some(stored))) => return Ok(stored),
                 Ok(accepted) => (accepted, self.ask_others(call).await),
-                // Its owner is silent: others may know as much.
+                // The call store is slow, and other nodes may have the record.
                 Err(_) => futures_util::join!(accepted, self.ask_others(call)),
             };
         found.extend(self.lookup_here(call));
         match (accepted, found.into_iter().max_by_key(|stored| stored.record.phase as u8)) {
             (Ok(Some(stored)), _) => Ok(stored),
             (_, Some(stored)) if !is_lost(&stored) => Ok(stored),
-            // It may be an accepted call, which only its row declares lost.
+            // It may be a durable call, which only its row can declare lost.
             (Err(error), _) => Err(error),
             (Ok(None), Some(stored)) => Ok(stored.lost()),
             (Ok(None), None) => Err(self.not_found(call, &answered)),
         }
     }
 
-    /// The record of an accepted call; `None` when there is none.
+    /// Returns the record of a durable call, or `None` if it has no row.
     async fn accepted_call(&self, call: CallId) -> Result<Option<StoredRecord>, CallError> {
         let Some((row, end)) = self.rows.get(call).await? else { return Ok(None) };
         if row.is_over() {
             return decode_end(&end).map(Some);
         }
-        // Only its home knows whether it runs by now, and where.
+        // Only the coordinator knows whether the call has started, and where.
         let node = &self.calls.node;
         let known = if self.has_home(&row) && row.home != node.me {
             let asked = tokio::time::timeout(SOON, node.ask(row.home, CallRequest::Lookup(call)));
@@ -226,7 +227,7 @@ impl Records {
         Ok(Some(current.unwrap_or_else(|| StoredRecord::of_row(&row))))
     }
 
-    /// The nodes that answered, and what they know of a call.
+    /// Returns the nodes that responded, and the records that they have of a call.
     async fn ask_others(&self, call: CallId) -> (Vec<NodeId>, Vec<StoredRecord>) {
         let answers = self.calls.node.ask_all(&CallRequest::Lookup(call)).await;
         let answered = answers.iter().map(|(node, ..)| *node).collect();
@@ -234,24 +235,25 @@ impl Records {
         (answered, found.filter(|stored| stored.record.call == call).collect())
     }
 
-    /// The error for a call that no node knows. It says that there is none only if the nodes that
-    /// would keep its record were among those that answered.
+    /// The error for a call that no node knows. It is `FAASM_ENOENT` only if all nodes that would
+    /// hold the record have responded.
     fn not_found(&self, call: CallId, answered: &[NodeId]) -> CallError {
         let node = &self.calls.node;
         if !node.registry.session_is_live() {
             return CallError::new(
                 Errno::Unavailable,
-                "this node has no session with a majority of the cluster, and may not find the call; \
-                 ask another node, or try again",
+                "failed to look up the call: this node has no session with a majority of the \
+                 cluster; try again, or use another node",
             );
         }
         let is_silent = |other: &NodeId| *other != node.me && !answered.contains(other);
         let Some(silent) = self.copies.keepers(call).into_iter().find(is_silent) else {
-            let detail = "no node knows this call: wrong id, or its record was kept long enough";
+            let detail = "call not found: the id is wrong, or the record has expired";
             return CallError::new(Errno::NoEnt, detail);
         };
         let detail = format!(
-            "{silent}, which would keep the record of the call, does not answer; try again"
+            "failed to look up the call: node {silent}, which would hold its record, is not \
+             responding; try again"
         );
         CallError::new(Errno::Unavailable, detail)
     }

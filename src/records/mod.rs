@@ -1,19 +1,38 @@
-//! Root calls and what became of them, over the handles of [`crate::calls`] and [`crate::jobs`].
+//! Root calls and their records, built on [`crate::calls`] and [`crate::jobs`].
 //!
-//! A plain call is remembered in the memory of a few nodes. An *accepted* call has a row on the
-//! disks of a majority. The row names the call's *home*, the node that answers for it, in a *term*.
-//! Only the home of the current term can end the call. When the home's session is over, the owner
-//! of the row takes the call.
+//! The record of a non-durable call lives in the memory of a few nodes. A *durable* call has a
+//! *row* in the call store, which is replicated to disk in the state's shards.
 //!
-//! | file | its job |
+//! # Durable calls
+//! The protocol is a work queue with leases and at-least-once delivery, as in SQS, combined with
+//! fencing tokens, as in Chubby's sequencers. The row names the call's *coordinator* and its
+//! session, and has a token that increases whenever the call changes hands. There are three
+//! differences. The lease is the coordinator's session, so nothing is renewed per call. The node
+//! that receives the request coordinates it, so no consumer polls for new calls. And a lost call is
+//! run again only if its function has retries left; otherwise it fails with `FAASM_EHOSTLOST`. When
+//! the session ends or the call is due, the primary of the row's shard adopts it.
+//!
+//! Why this is safe:
+//! - An acknowledged call is not lost. Its row and spec are committed before the client gets a
+//!   reply, and its outcome is committed before any client sees it.
+//! - A call has one outcome. Every write carries the token, and the row rejects a stale token or a
+//!   second outcome. Writes are idempotent, so those with an indeterminate result are repeated.
+//! - Attempts under different tokens do not overlap on nodes that have a session. Before a retry,
+//!   the adopter has every such node confirm that it has terminated the earlier attempts and will
+//!   reject them from now on. A node without a session starts no calls and has lost its locks.
+//! - Retries are bounded across coordinators, because each is recorded in the row before it starts.
+//!
+//! An attempt that is lost may already have had side effects, which a retry repeats.
+//!
+//! | File | Purpose |
 //! |---|---|
-//! | `request`, `invoker` | [`Invoker`] makes root calls for clients |
-//! | `root`, `accepted`, `retries`, `attempt_log` | a root call on its home; an accepted one from its row to its end |
-//! | `adoption`, [`schedules`], `cron` | calls that nobody answers for, or that are due |
-//! | `removed_users` | what is deleted with a user |
-//! | `lookup`, `listing`, [`follow`] | [`Records`] answers questions about any call, on any node |
-//! | `stored`, `table`, `copies` | records, and those in memory |
-//! | `ledger`, `row_bytes` | the client of rows and their encoding; [`crate::state::values::row_rules`] defines each request |
+//! | `request`, `invoker` | [`Invoker`] creates root calls for clients |
+//! | `root`, `accepted`, `retries`, `attempt_log` | A root call on its coordinator, and a durable call's writes |
+//! | `adoption`, [`schedules`], `cron` | Calls that have lost their coordinator, or are due |
+//! | `removed_users` | Deletion of a removed user's calls |
+//! | `lookup`, `listing`, [`follow`] | [`Records`] answers queries about any call, on any node |
+//! | `stored`, `table`, `copies` | Records, and their storage in memory |
+//! | `ledger`, `row_bytes` | The call store's client and encoding; [`crate::state::values::row_rules`] defines each request |
 
 mod accepted;
 mod adoption;
@@ -55,26 +74,25 @@ use crate::wire::calls::{CallPhase, CallRecord, CallReply, CallRequest};
 use ledger::RowClient;
 use root::RootCall;
 
-/// What a node knows of calls, and how it finds out the rest.
+/// Looks up, lists and cancels calls anywhere in the cluster.
 pub struct Records {
-    /// Records of plain calls.
+    /// The records of non-durable calls.
     pub copies: RecordCopies,
     calls: Arc<Calls>,
     jobs: Arc<Jobs>,
     rows: RowClient,
-    /// The calls that this node answers for.
+    /// The calls that this node coordinates.
     roots: DashMap<CallId, Arc<RootCall>>,
 }
 
 impl Records {
-    /// The records of these calls and jobs.
     pub fn new(calls: Arc<Calls>, jobs: Arc<Jobs>, ledger: Arc<dyn CallLedger>) -> Arc<Self> {
         let copies = RecordCopies::new(calls.node.clone());
         Arc::new(Self { copies, calls, jobs, rows: RowClient(ledger), roots: DashMap::new() })
     }
 
-    /// Cancels a call and all below it. Returns its record if it had ended before; what it left
-    /// running is cancelled all the same.
+    /// Cancels a call and its descendants. If the call had already completed, returns its record,
+    /// and still cancels the descendants that are running.
     pub async fn cancel(&self, call: CallId) -> Result<Option<CallRecord>, CallError> {
         if self.cancel_here(call) {
             return Ok(None);
@@ -104,11 +122,12 @@ impl Records {
             return Ok(None);
         }
         let home = record.home;
-        let detail = format!("{home}, which answers for the call, does not answer; try again");
+        let detail = format!("failed to cancel: coordinator {home} is not responding; try again");
         Err(CallError::new(Errno::Unavailable, detail))
     }
 
-    /// Cancels a call that this node answers for, made or runs. Returns whether it is one.
+    /// Cancels a call that this node coordinates, originated or runs. Returns `false` for any other
+    /// call.
     pub fn cancel_here(&self, call: CallId) -> bool {
         let is_home = self.root(call).inspect(|root| root.cancel()).is_some();
         let depth = self.calls.read(|tree| {
@@ -123,7 +142,7 @@ impl Records {
         true
     }
 
-    /// Passes bytes to the stdin of a job, wherever it was launched; see [`Jobs::type_into`].
+    /// Writes to the stdin of a job on any launcher; see [`Jobs::type_into`].
     pub async fn type_into(
         &self,
         job: CallId,
@@ -135,7 +154,7 @@ impl Records {
         self.jobs.type_into((job, launcher), at, bytes, last).await
     }
 
-    /// Calls that wait or run on this node, or that it answers for wherever they run.
+    /// The number of calls that are queued or running on this node, or that it coordinates.
     pub fn living_here(&self) -> usize {
         let roots: Vec<CallId> = self.roots.iter().map(|root| *root.key()).collect();
         self.calls.read(|tree| {

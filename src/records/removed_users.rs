@@ -8,11 +8,10 @@ use crate::errno::CallError;
 use crate::id::{CallId, Name};
 use crate::wire::records::{ListRows, MAX_ROWS, RowOp, RowPhase};
 
-/// Rows that are deleted concurrently.
 const CONCURRENT_DELETES: usize = 32;
 
 impl Records {
-    /// Ends the calls of a removed user, and forgets its records and schedules.
+    /// Cancels the calls of a removed user, and deletes its records and schedules on this node.
     pub fn end_user(&self, user: &Name) {
         self.calls.cancel_here(CancelScope::User(user.clone()));
         self.calls.recent.lock().forget_user(user);
@@ -23,7 +22,7 @@ impl Records {
     }
 
     /// Deletes, on all shards, the schedules and delayed calls that a user requested before
-    /// `before_us`. [`Self::end_user`] misses those on a shard that has no owner at that moment,
+    /// `before_us`. [`Self::end_user`] misses those on a shard that has no primary at that moment,
     /// and unlike the records of completed calls they do not expire.
     pub async fn delete_pending(&self, user: &Name, before_us: u64) -> Result<(), CallError> {
         for schedules in [true, false] {

@@ -1,4 +1,4 @@
-//! What a client asks for, and the root call that is made of it.
+//! A client's request, and its conversion into a root call.
 
 use std::time::Duration;
 
@@ -17,47 +17,44 @@ use crate::jobs::JobSpec;
 use crate::wire::calls::CallEntry;
 use crate::wire::function::PlacementPolicy;
 
-/// A root call to make.
+/// A request for a root call.
 #[derive(Debug, Clone)]
 pub struct InvokeRequest {
-    /// The function.
     pub key: FunctionKey,
-    /// Its input.
     pub input: Bytes,
     /// Arguments of `main`.
     pub args: Vec<String>,
     /// The tree's deadline, counted from now; `None` for [`default_deadline`].
     pub timeout: Option<Duration>,
-    /// Where to run it; `None` for the function's own policy.
+    /// Overrides the function's placement policy.
     pub policy: Option<PlacementPolicy>,
-    /// The only nodes that may run it; empty for all.
+    /// The only nodes that may run the call; empty means all.
     pub pin: Vec<NodeId>,
-    /// The idempotency key. A second request of the same user with this key gets the first one's
-    /// record.
+    /// The idempotency key. Later requests from the same user with this key refer to the first
+    /// call.
     pub idempotency: Option<String>,
-    /// The client's W3C trace id; 0 to have one drawn.
+    /// The client's W3C trace id; 0 to generate one.
     pub trace: u128,
     /// The client's span above the root, from `traceparent`; 0 for none.
     pub caller_span: u64,
-    /// The ranks, if it is an MPI job.
+    /// Set for an MPI job.
     pub job: Option<JobSpec>,
 }
 
-/// A call that ended.
+/// The result of a synchronous invocation.
 #[derive(Debug, Clone)]
 pub struct FinishedCall {
-    /// Its id.
     pub call: CallId,
     /// The node that ran it.
     pub node: NodeId,
-    /// The function's own result, or what stopped it.
+    /// The function's return code, or the error that terminated it.
     pub result: Result<u8, CallError>,
-    /// Its output.
     pub output: Bytes,
 }
 
 impl InvokeRequest {
-    /// The call, with this id if it has one already. The term is that of an accepted call, or 0.
+    /// Builds the root call. `call` is the id of an existing call, and `fencing_token` is 0 for a
+    /// non-durable one.
     pub(super) fn into_spec(
         self,
         records: &Records,
@@ -109,12 +106,11 @@ fn check_pin(node: &CallPorts, pin: &[NodeId]) -> Result<(), CallError> {
         return Ok(());
     }
     let named = pin.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
-    let detail = format!("none of the nodes the call is pinned to is up and takes calls: {named}");
+    let detail = format!("all nodes that the call is pinned to are down or draining: {named}");
     Err(CallError::new(Errno::Unavailable, detail))
 }
 
-/// The nodes that may run a call: those that both its function and the request allow; empty for
-/// all.
+/// The nodes that both the function and the request allow; empty means all.
 fn allowed(function: &[NodeId], request: Vec<NodeId>) -> Result<Vec<NodeId>, CallError> {
     if request.is_empty() {
         return Ok(function.to_vec());
@@ -125,13 +121,13 @@ fn allowed(function: &[NodeId], request: Vec<NodeId>) -> Result<Vec<NodeId>, Cal
         return Ok(both);
     }
     let only = function.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
-    let detail = format!("the function was uploaded to run on {only} only (`--pin`)");
+    let detail =
+        format!("the function is pinned to {only} (`--pin`) and cannot run on the requested nodes");
     Err(CallError::new(Errno::Inval, detail))
 }
 
-/// The id of a call that a client named by a key. It depends on the user and the key only, so a
-/// repeated request goes to the nodes that keep the first one's record. `since_ms` tells users
-/// apart who had the same name one after the other.
+/// Derives a call's id from its user and idempotency key, so that a repeated request finds the
+/// first one's row. `since_ms` distinguishes successive users of the same name.
 fn keyed_id(user: &str, since_ms: u64, key: &str) -> CallId {
     let mut hasher = blake3::Hasher::new();
     hasher.update(user.as_bytes()).update(b"\0");

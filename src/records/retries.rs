@@ -1,24 +1,24 @@
-//! Whether an accepted call that ended runs again, and when. Pure.
+//! Decides whether and when a durable call is retried. Pure.
 
 use crate::calls::completion::CallEnd;
 use crate::errno::Errno;
 use crate::wire::function::{FunctionSettings, RetryCause};
 
-/// The pause before a retry doubles so often, and is no longer than this, in milliseconds.
+/// Limits the exponent of the backoff.
 const DOUBLINGS: u32 = 20;
 const LONGEST_PAUSE: u64 = 3_600_000;
-/// A call that no node had room for is tried again after this time, in milliseconds.
+/// The delay for a call that no node had capacity for.
 const NO_ROOM_AGAIN: u64 = 200;
 
-/// When a call runs again.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct NextTry {
     pub pause_ms: u64,
-    /// Tries before that one.
+    /// The number of attempts before the next one.
     pub tries: u32,
 }
 
-/// What follows on the end of a try that had `tries` before it; `None` when the end stands.
+/// Decides what follows an attempt with this many prior attempts. Returns `None` if the outcome is
+/// final.
 pub(super) fn after(
     end: &CallEnd,
     tries: u32,
@@ -27,7 +27,7 @@ pub(super) fn after(
 ) -> Option<NextTry> {
     let cause = match end.result.as_ref().map_err(|error| error.code) {
         Ok(0) | Err(Errno::Cancelled) => return None,
-        // What is accepted is not refused later, and to have waited is not a try.
+        // An acknowledged call is never rejected, and an attempt that only waited uses no retry.
         Err(Errno::HostLost | Errno::Full | Errno::Quota) if end.never_began => {
             return Some(NextTry { pause_ms: NO_ROOM_AGAIN, tries });
         }

@@ -1,4 +1,4 @@
-//! A root call on the node that answers for it: its home.
+//! A root call on its coordinator.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,19 +17,21 @@ use crate::id::Attempt;
 use crate::wire::calls::{CallPhase, CallRecord};
 use crate::wire::records::CallRow;
 
-/// A plain call that runs longer than this gets a record while it runs, so that other nodes can
-/// answer for it.
+/// A non-durable call that runs longer than this publishes an interim record, so that other nodes
+/// can answer lookups.
 const RECORD_AFTER: Duration = Duration::from_millis(100);
 
-/// What the home knows of a root call.
+/// The coordinator's state of a root call.
 pub(super) struct RootCall {
     pub spec: Arc<CallSpec>,
-    /// Only that of an accepted call is written. The home answers while the row's session lasts.
+    /// Written to the call store only for a durable call. This node coordinates the call while the
+    /// row's session lasts.
     pub row: CallRow,
-    /// Set when this node is done with the call: its end, or `None` when the row has the last word.
+    /// Set when this node is done with the call: to its outcome, or to `None` if only the row can
+    /// tell.
     pub settled: SetOnce<Option<Arc<CallEnd>>>,
     cancelled: AtomicBool,
-    /// Set before the end of a durable call is written to its row.
+    /// Set before the outcome of a durable call is written to its row.
     concluding: AtomicBool,
 }
 
@@ -44,7 +46,7 @@ impl RootCall {
         })
     }
 
-    /// Notes a cancel, which may come before the call is made or between two tries.
+    /// Records a cancellation, which may arrive before the call starts or between two attempts.
     pub fn cancel(&self) {
         self.cancelled.store(true, Ordering::SeqCst);
     }
@@ -53,20 +55,20 @@ impl RootCall {
         self.cancelled.load(Ordering::SeqCst)
     }
 
-    /// Notes that other nodes may read the call's end from its row from now on.
+    /// Records that other nodes may read the call's outcome from its row from now on.
     pub fn begin_concluding(&self) {
         self.concluding.store(true, Ordering::SeqCst);
     }
 
-    /// Whether only the row can tell if this durable call still runs: a client may have read its
-    /// end there, written by this node or by a successor.
+    /// Whether only the row can tell if this durable call is still running, because a client may
+    /// have read an outcome there that this node or a successor wrote.
     pub fn may_be_outdated(&self, calls: &Calls) -> bool {
         self.row.term > 0
             && (self.concluding.load(Ordering::SeqCst)
                 || calls.node.registry.own_session() != Some(self.row.session))
     }
 
-    /// Its record, without an end. It counts as running while that is being recorded.
+    /// The record without an outcome. The call counts as running until its outcome is recorded.
     pub fn record(&self, calls: &Calls) -> CallRecord {
         let call = self.spec.call;
         let mut record = self.bare_record(calls);
@@ -79,7 +81,7 @@ impl RootCall {
         record
     }
 
-    /// Its record with this end, but for the output and log.
+    /// The record with `outcome`, but without the output and log.
     pub fn ended(&self, calls: &Calls, end: &CallEnd) -> CallRecord {
         super::stored::with_end(self.bare_record(calls), end)
     }
@@ -94,7 +96,7 @@ impl RootCall {
     }
 }
 
-/// A root call that was made. While this lives, the node answers for the call.
+/// A root call that has been started. This node coordinates it until this is dropped.
 pub(super) struct RunningRoot {
     pub records: Arc<Records>,
     pub root: Arc<RootCall>,
@@ -112,20 +114,20 @@ impl RunningRoot {
         Self { records, root, pending }
     }
 
-    /// Waits for the call's end. If the home's session has lapsed by then, others may take the call
-    /// for lost, so that is how it ended.
+    /// Waits for the call's outcome. If this node's session has lapsed by then, other nodes may
+    /// have declared the call lost, so that becomes its outcome.
     pub async fn end(&self) -> Arc<CallEnd> {
         let end = self.pending.completion.wait().await;
         let node = &self.records.calls.node;
         if node.registry.own_session() == Some(self.root.row.session) {
             return end;
         }
-        let detail = format!("{}, which answered for the call, lost its session", node.me);
+        let detail = format!("the call's coordinator {} lost its session", node.me);
         Arc::new(CallEnd::clone(&end).replaced_by(CallError::new(Errno::HostLost, detail)))
     }
 
-    /// Waits for the end of a plain call, and has its record kept. That of a long call is sent
-    /// again before its keepers forget it.
+    /// Waits for the outcome of a non-durable call, and publishes its record. The interim record of
+    /// a long call is republished before it expires.
     pub async fn remember(&self) -> Arc<CallEnd> {
         let mut record_after = RECORD_AFTER;
         let Records { calls, copies, .. } = &*self.records;
@@ -142,11 +144,11 @@ impl RunningRoot {
         end
     }
 
-    /// Tells those who wait here how the call ended, now that everybody can read that.
+    /// Passes the outcome to local waiters, once it is visible to all nodes.
     pub fn settle(&self, end: Option<Arc<CallEnd>>) {
-        // A later term of the call may be here already.
+        // The call may already be here again under a later fencing token.
         self.records.roots.remove_if(&self.root.spec.call, |_, root| Arc::ptr_eq(root, &self.root));
-        // The first word counts.
+        // The first value wins.
         let _ = self.root.settled.set(end);
     }
 }

@@ -1,5 +1,5 @@
-//! The bytes beside the row of an accepted call: its order, which says how to run it, and its end. They are on disk, so
-//! each begins with the version of its format.
+//! The encoding of the two byte strings that accompany a durable call's row: its stored spec and
+//! its outcome. They are on disk, so each starts with a format version.
 
 use std::time::Duration;
 
@@ -18,48 +18,47 @@ use crate::wire::function::PlacementPolicy;
 use crate::wire::records::CallRow;
 use crate::{clock, wire};
 
-/// Version of both formats.
+/// The version of both formats.
 const FORMAT: u8 = 1;
-/// Before each: the version, and the length of what comes before the bytes.
+/// The header has the version, and the length of the metadata that precedes the payloads.
 const HEAD: usize = 5;
 
-/// How an accepted call is run, beside its input. Fields may be added.
+/// The parameters that a durable call runs with, apart from its input. Fields may be added.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 #[serde(default)]
 pub struct CallOrder {
     /// Arguments of `main`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub args: Vec<String>,
-    /// How long its tree may live, in milliseconds from its start.
+    /// The timeout of its tree, in milliseconds from its start.
     pub timeout_ms: u64,
-    /// Whether the request named no timeout. The default is then computed at each start, since the
+    /// Whether the request had no timeout. The default is then computed at each start, because the
     /// function's run time may have changed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub default_timeout: bool,
-    /// Where to run it.
     pub policy: PlacementPolicy,
-    /// The only nodes that may run it; empty for all.
+    /// The only nodes that may run it; empty means all.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub pin: Vec<u64>,
-    /// W3C trace id, in hexadecimal digits.
+    /// W3C trace id, in hexadecimal.
     pub trace: String,
     /// The client's span above the root, from `traceparent`; 0 for none.
     pub caller_span: u64,
-    /// How often it is tried again.
+    /// The maximum number of retries.
     pub retries: u32,
     /// Whether it is an MPI job.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub job: bool,
-    /// The ranks of that job. Without them it cannot be run again.
+    /// The parameters of that job. Without them it cannot be retried.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ranks: Option<JobSpec>,
-    /// When calls are made, if it is that of a schedule.
+    /// Set for a schedule.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schedule: Option<ScheduleRule>,
 }
 
 impl CallOrder {
-    /// Of a call that is about to begin, with the ranks and the timeout that its request named.
+    /// Captures a call that is about to start, with the job and the timeout from its request.
     pub fn of(spec: &CallSpec, ranks: Option<JobSpec>, timeout: Option<Duration>) -> Self {
         let left = clock::left(spec.tree.deadline);
         Self {
@@ -77,12 +76,12 @@ impl CallOrder {
         }
     }
 
-    /// Whether it can be run a second time. What comes on the stdin of a job is not kept.
+    /// Whether the call can run again. A job's streamed stdin is not stored.
     pub fn is_repeatable(&self) -> bool {
         self.ranks.as_ref().map_or(!self.job, |job| !job.stdin)
     }
 
-    /// The request that made the call of this row.
+    /// Rebuilds the request that created the call of `row`.
     pub fn request(self, row: &CallRow, input: Bytes) -> Result<InvokeRequest, CallError> {
         Ok(InvokeRequest {
             key: FunctionKey::new(&row.user, &row.name).map_err(malformed)?,
@@ -98,12 +97,13 @@ impl CallOrder {
         })
     }
 
-    /// With the input behind it.
+    /// Encodes the spec, followed by the input.
     pub fn encode(&self, input: &[u8]) -> Bytes {
-        join(&serde_json::to_vec(self).unwrap_or_default(), &[input])
+        let json = serde_json::to_vec(self).expect("a stored spec is representable as JSON");
+        join(&json, &[input])
     }
 
-    /// The order, and the input.
+    /// Returns the spec and the input.
     pub fn decode(bytes: &Bytes) -> Result<(Self, Bytes), CallError> {
         let (head, input) = split(bytes)?;
         let order = serde_json::from_slice(&head);
@@ -111,8 +111,8 @@ impl CallOrder {
     }
 }
 
-/// The end of a call: its record with the bytes that it left. Short ones come first, so that they are read with the
-/// record.
+/// Encodes a call's record with its output and log. Small payloads come first, so that they are
+/// read together with the record.
 pub fn encode_end(mut record: CallRecord, output: &Bytes, log: &Bytes) -> Bytes {
     let is_short = |bytes: &Bytes| bytes.len() <= INLINE_MAX;
     let short = [output, log].map(|bytes| if is_short(bytes) { bytes.len() as u64 } else { 0 });
@@ -132,7 +132,8 @@ pub fn encode_end(mut record: CallRecord, output: &Bytes, log: &Bytes) -> Bytes 
     join(&wire::encode(&record), &[parts[0], parts[1]])
 }
 
-/// Reads a record from the first bytes of a call's end. Longer payloads stay where they are.
+/// Decodes a record from the first chunk of an outcome. Large payloads remain references into the
+/// row.
 pub fn decode_end(bytes: &Bytes) -> Result<StoredRecord, CallError> {
     let (head, mut rest) = split(bytes)?;
     let mut record: CallRecord = wire::decode("record", &head).map_err(malformed)?;
@@ -141,7 +142,7 @@ pub fn decode_end(bytes: &Bytes) -> Result<StoredRecord, CallError> {
             bytes.from += (HEAD + head.len()) as u64;
         }
     }
-    StoredRecord::read(record, &mut rest).ok_or_else(|| malformed("its bytes are cut off"))
+    StoredRecord::read(record, &mut rest).ok_or_else(|| malformed("the payloads are truncated"))
 }
 
 fn join(head: &[u8], parts: &[&[u8]]) -> Bytes {
@@ -155,10 +156,10 @@ fn join(head: &[u8], parts: &[&[u8]]) -> Bytes {
 }
 
 fn split(bytes: &Bytes) -> Result<(Bytes, Bytes), CallError> {
-    let cut = || malformed("it is cut off");
+    let cut = || malformed("the data is truncated");
     let [format, a, b, c, d] = *bytes.first_chunk::<HEAD>().ok_or_else(cut)?;
     if format != FORMAT {
-        return Err(malformed(format!("it has format {format}, and this build reads {FORMAT}")));
+        return Err(malformed(format!("unsupported format {format}; expected {FORMAT}")));
     }
     let end = HEAD.saturating_add(u32::from_le_bytes([a, b, c, d]) as usize);
     if end > bytes.len() {
@@ -168,5 +169,5 @@ fn split(bytes: &Bytes) -> Result<(Bytes, Bytes), CallError> {
 }
 
 fn malformed(why: impl std::fmt::Display) -> CallError {
-    CallError::new(Errno::Io, format!("the record of an accepted call cannot be read: {why}"))
+    CallError::new(Errno::Io, format!("failed to decode the record of a durable call: {why}"))
 }

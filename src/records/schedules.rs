@@ -1,6 +1,7 @@
-//! Schedules, which make a call at each due time. A schedule is a row without a home, as a
-//! call that waits: whoever owns it makes the next call, then moves the schedule on. The id of that call is made of the
-//! schedule and the time, so that it is made once, whoever dies meanwhile.
+//! Schedules, which create a call at each due time. Like a delayed call, a schedule is a row
+//! without a coordinator. When it is due, the primary of its shard creates the call and then
+//! advances the schedule. The call's id is derived from the schedule and the due time, so it is
+//! created exactly once even if a node fails between the two steps.
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -14,29 +15,25 @@ use crate::errno::{CallError, Errno};
 use crate::id::{CallId, FunctionKey, Name};
 use crate::wire::records::{CallRow, ListRows, RowAnswer, RowOp, RowPhase, RowWriter};
 
-/// How often a change is tried while the schedule fires or other requests change it.
+/// How many times a change is tried while the schedule fires or other requests change it.
 const TRIES: usize = 32;
-/// Schedules that a listing reads concurrently.
 const CONCURRENT_READS: usize = 16;
-/// A schedule's first term is below this, which leaves room for a century of firing every second.
+/// A schedule's first fencing token is below this, which leaves enough tokens to fire every second
+/// for a century.
 const FIRST_TERMS: u64 = 1 << 30;
 
-/// A schedule, for lists.
+/// A schedule as it is listed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScheduleSummary {
-    /// Whose.
     pub user: String,
-    /// Its name.
     pub name: String,
     /// The function that it calls.
     pub function: String,
-    /// When it is due.
     pub rule: ScheduleRule,
-    /// When it is due next, in milliseconds since 1970.
+    /// The next due time, in milliseconds since 1970.
     pub next_ms: u64,
 }
 
-/// A page of a listing.
 #[derive(Debug)]
 pub struct SchedulePage {
     /// Sorted by user and name.
@@ -51,7 +48,7 @@ impl From<RuleError> for CallError {
     }
 }
 
-/// An id that depends on these parts only.
+/// Derives an id by hashing `parts`.
 fn id_of(parts: &[&[u8]]) -> CallId {
     let mut hasher = blake3::Hasher::new();
     for part in parts {
@@ -67,8 +64,8 @@ fn schedule_id(records: &Records, user: &Name, name: &str) -> CallId {
     id_of(&[b"schedule", user.as_str().as_bytes(), &since_ms.to_le_bytes(), name.as_bytes()])
 }
 
-/// Adds a schedule, or atomically replaces the one with this name. The request is that of each
-/// call. Returns when it is due first.
+/// Adds a schedule, or atomically replaces the one with this name. Each of its calls uses
+/// `request`. Returns the first due time.
 pub async fn add(
     invoker: &Invoker,
     name: &Name,
@@ -76,16 +73,16 @@ pub async fn add(
     request: InvokeRequest,
 ) -> Result<u64, CallError> {
     let records = &invoker.records;
-    let never = || CallError::new(Errno::Inval, format!("`{}` is never due", rule.cron));
+    let never = || CallError::new(Errno::Inval, format!("`{}` would never fire", rule.cron));
     let next_ms = || rule.next(now_ms())?.ok_or_else(never);
     let call = schedule_id(records, &request.key.user, name.as_str());
     let input = request.input.clone();
     let (row, order) = invoker.waiting_row(request, next_ms()?)?;
-    // Each of its calls is a trace of its own.
+    // Each call starts its own trace.
     let schedule = Some(rule.clone());
     let order = CallOrder { schedule, trace: String::new(), caller_span: 0, ..order };
     let order = order.encode(&input);
-    // A late request about a deleted schedule of this name must not match the new one's term.
+    // A late request about a deleted schedule of this name must not match the new one's token.
     let term = FIRST_TERM + (row.requested_us % FIRST_TERMS) as u32;
     let writer = RowWriter { node: row.home, requested_us: row.requested_us };
     let mut new = CallRow { call, schedule: name.to_string(), term, ..row }.written_by(writer);
@@ -106,7 +103,7 @@ pub async fn add(
             return Ok(new.due_ms);
         }
     }
-    Err(CallError::new(Errno::Again, "somebody else changes the schedule; try again"))
+    Err(CallError::new(Errno::Again, "the schedule is being modified concurrently; try again"))
 }
 
 /// Removes a schedule; returns whether there was one.
@@ -120,10 +117,10 @@ pub async fn remove(records: &Records, user: &Name, name: &Name) -> Result<bool,
             return Ok(true);
         }
     }
-    Err(CallError::new(Errno::Again, "the schedule makes a call just now; try again"))
+    Err(CallError::new(Errno::Again, "failed to remove the schedule: it is firing; try again"))
 }
 
-/// At most `most` schedules of a user, or of all. Fails rather than omit one.
+/// Lists at most `limit` schedules, of one user or of all. Fails rather than omit one.
 pub async fn list(
     records: &Records,
     user: Option<&Name>,
@@ -154,18 +151,19 @@ async fn summary(records: &Records, call: CallId) -> Result<Option<ScheduleSumma
     Ok(rule.map(|rule| ScheduleSummary { user, name, function, rule, next_ms }))
 }
 
-/// Whether the user who made a schedule was removed, whether or not the name was given out again.
+/// Whether the user who created a schedule was removed, even if the name has been reused.
 fn is_orphaned(records: &Records, row: &CallRow) -> bool {
     let Ok(user) = Name::new(&row.user) else { return true };
     let registry = &records.calls.node.registry;
-    // Only a node with a session is certain to know of every user who has been told a token.
+    // Only a node with a session is certain to know every user who has been issued a token.
     let since_ms = registry.user_since(&user);
     let is_gone = since_ms == 0 && registry.session_is_live();
     (is_gone || since_ms * 1000 > row.requested_us)
         && schedule_id(records, &user, &row.schedule) != row.call
 }
 
-/// A schedule is due: makes its call, and moves it on. Of times that were missed only the last counts.
+/// Creates the call of a due schedule, and advances the schedule. Of several missed times, only the
+/// last one fires.
 pub(super) async fn fire(
     records: &Records,
     row: &CallRow,
@@ -204,7 +202,7 @@ pub(super) async fn fire(
     records.rows.add(&made, &order.encode(input)).await?;
     let op = match rule.next(now_ms.max(due_ms))? {
         Some(due_ms) => RowOp::Again { term: row.term, due_ms, tries: 0 },
-        // Its last year is over.
+        // The rule has no further due times.
         None => RowOp::Withdraw { term: row.term },
     };
     records.rows.change(row, op).await?;

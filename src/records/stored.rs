@@ -1,4 +1,4 @@
-//! The record of a call, made of whatever is known: a row, a living call, an end.
+//! Builds the record of a call from a row, a running call, or an outcome.
 
 use bytes::Bytes;
 
@@ -11,14 +11,11 @@ use crate::id::{Attempt, CallId, Incarnation, NodeId};
 use crate::wire::calls::{CallPhase, CallRecord, CallTimes, FunctionWork, PayloadRef};
 use crate::wire::records::{CallRow, ListRows, RowPhase};
 
-/// A record with the bytes that came beside it.
+/// A record with its inline payloads.
 #[derive(Debug, Clone)]
 pub struct StoredRecord {
-    /// The record.
     pub record: CallRecord,
-    /// Its inline output.
     pub output: Bytes,
-    /// Its inline log.
     pub log: Bytes,
 }
 
@@ -29,18 +26,17 @@ impl From<CallRecord> for StoredRecord {
 }
 
 impl StoredRecord {
-    /// A record with this output and log.
     pub(super) fn new(record: CallRecord, [output, log]: [(PayloadRef, Bytes); 2]) -> Self {
         let record = CallRecord { output: output.0, log: log.0, ..record };
         Self { record, output: output.1, log: log.1 }
     }
 
-    /// Reads a message; `None` when its body is not as long as the record says.
+    /// Parses a message. Returns `None` if the length of its body does not match the record.
     pub fn from_wire(record: CallRecord, mut body: Bytes) -> Option<Self> {
         Self::read(record, &mut body).filter(|_| body.is_empty())
     }
 
-    /// Takes the inline bytes of a record from the front of `bytes`.
+    /// Takes the inline payloads of a record from the front of `bytes`.
     pub(super) fn read(record: CallRecord, bytes: &mut Bytes) -> Option<Self> {
         let mut take = |place| match place {
             PayloadRef::Inline(len) => {
@@ -51,7 +47,7 @@ impl StoredRecord {
         Some(Self { output: take(record.output)?, log: take(record.log)?, record })
     }
 
-    /// Bytes that it takes beside a fixed part. Its texts count too, since they come from peers.
+    /// The variable part of its size in memory. Strings count too, because peers control them.
     pub(super) fn bytes(&self) -> usize {
         let CallRecord { user, name, result, work, .. } = &self.record;
         let detail = match result {
@@ -63,12 +59,12 @@ impl StoredRecord {
         self.output.len() + self.log.len() + user.len() + name.len() + detail + work
     }
 
-    /// The bytes that go beside the record in a message.
+    /// The body of a message that carries this record.
     pub fn body(&self) -> Bytes {
         [&self.output[..], &self.log[..]].concat().into()
     }
 
-    /// What the row of a call says of it.
+    /// The record of a call that has not completed, as far as its row describes it.
     pub(super) fn of_row(row: &CallRow) -> Self {
         Self::from(CallRecord {
             home_session: row.session,
@@ -79,7 +75,7 @@ impl StoredRecord {
         })
     }
 
-    /// A chained call that is on this node.
+    /// The record of a chained call that is on this node.
     pub(super) fn of_living_child(node: &CallPorts, live: &LiveCall) -> Self {
         let LiveCall { ref spec, attempt, accepted_us, .. } = *live;
         let is_queued = live.phase() == CallPhase::Queued;
@@ -98,7 +94,7 @@ impl StoredRecord {
         })
     }
 
-    /// A chained call that was made here and has ended, without its output.
+    /// The record of a completed chained call that originated here, without its output.
     pub(super) fn of_ended_child(node: &CallPorts, end: &ChainedEnd) -> Self {
         let ChainedEnd { call, ref key, parent, ref ended, trace, .. } = *end;
         let record = CallRecord {
@@ -111,33 +107,32 @@ impl StoredRecord {
         Self::new(with_end(record, ended), [ended.output.to_wire(), ended.log.to_wire()])
     }
 
-    /// How a plain call ended whose home was lost.
+    /// Marks a non-durable call as failed because its coordinator was lost.
     pub(super) fn lost(mut self) -> Self {
         let record = &mut self.record;
-        let detail = format!("{}, which answered for the call, was lost", record.home);
+        let detail = format!("the call's coordinator {} was lost", record.home);
         record.phase = CallPhase::Done;
         record.node.get_or_insert(record.home);
         record.result = Some(Err(CallError::new(Errno::HostLost, detail)));
         self
     }
 
-    /// Whether the call has ended.
     pub(super) fn has_ended(&self) -> bool {
         self.record.phase == CallPhase::Done
     }
 
-    /// Its place in lists.
+    /// Its sort key in listings.
     pub(super) fn position(&self) -> (u64, CallId) {
         (self.record.requested_us, self.record.call)
     }
 
-    /// Whether a list asks for it.
+    /// Whether it matches the filters of a listing.
     pub(super) fn fits(&self, list: &ListRows) -> bool {
         list.asks_for(&self.record.user, &self.record.name, self.row_phase())
             && list.after.is_none_or(|after| self.position() < after)
     }
 
-    /// As lists show it.
+    /// Converts it to an entry of a listing.
     pub(super) fn to_row(&self) -> CallRow {
         let record = &self.record;
         CallRow {
@@ -171,7 +166,7 @@ impl StoredRecord {
     }
 }
 
-/// A record with this end, but for its output and log.
+/// Adds an outcome to a record, without the output and log.
 pub(super) fn with_end(record: CallRecord, end: &CallEnd) -> CallRecord {
     CallRecord {
         node: Some(end.node),
@@ -184,7 +179,7 @@ pub(super) fn with_end(record: CallRecord, end: &CallEnd) -> CallRecord {
     }
 }
 
-/// How a call ended, as its row says it.
+/// Encodes a result as a row stores it: the return code, or a negative error code.
 pub(super) fn code_of(result: &Result<u8, CallError>) -> i32 {
     match result {
         Ok(result) => i32::from(*result),

@@ -1,5 +1,5 @@
-//! What this node remembers of root calls without a durable record: bounded in age, number and bytes. Pure; time is passed
-//! in.
+//! The in-memory table of records of non-durable calls, bounded by age, count and size. Pure: the
+//! time is passed in.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -7,44 +7,40 @@ use std::time::{Duration, Instant};
 use super::stored::StoredRecord;
 use crate::id::CallId;
 
-/// Entries in the order of changes that may be left over, beyond two for each record.
+/// The number of stale entries that `order` may have, beyond two entries per record.
 const SLACK: usize = 64;
 
-/// What a node keeps at most.
 #[derive(Debug, Clone, Copy)]
 pub struct RecordLimits {
-    /// For how long after the last change.
+    /// The maximum time since a record's last change.
     pub age: Duration,
-    /// How many.
     pub count: usize,
-    /// Bytes of output and log beside them, and of their texts.
+    /// The total size of the records' payloads and strings.
     pub bytes: usize,
 }
 
-/// A record, and when it changed.
+/// A record, with the time of its last change.
 #[derive(Debug)]
 struct RecordEntry {
     at: Instant,
     stored: StoredRecord,
 }
 
-/// The records.
 #[derive(Debug)]
 pub struct RecordTable {
     bounds: RecordLimits,
-    /// Boxed: when the map grows, every request of the node waits for its entries to move.
+    /// Boxed, because every request on the node waits while a growing map moves its entries.
     kept: HashMap<CallId, Box<RecordEntry>>,
     order: VecDeque<(Instant, CallId)>,
     bytes: usize,
 }
 
 impl RecordTable {
-    /// None yet.
     pub fn new(bounds: RecordLimits) -> Self {
         Self { bounds, kept: HashMap::new(), order: VecDeque::new(), bytes: 0 }
     }
 
-    /// Keeps a record, unless the known one has an end.
+    /// Inserts or updates a record, unless the existing one is complete.
     pub fn keep(&mut self, stored: StoredRecord, now: Instant) {
         let known = self.kept.get(&stored.record.call);
         if known.is_none_or(|entry| !entry.stored.has_ended()) {
@@ -60,15 +56,14 @@ impl RecordTable {
         }
         self.order.push_back((now, call));
         if self.order.len() > 2 * self.kept.len() + SLACK {
-            // The order has many entries of records that changed often, behind one that did not
-            // change.
+            // Records that change often leave stale entries behind one that does not change.
             let kept = &self.kept;
             self.order.retain(|(at, call)| kept.get(call).is_some_and(|entry| entry.at == *at));
         }
         self.trim(now);
     }
 
-    /// The records that changed since then, the newest, at most so many.
+    /// Returns up to `limit` records that changed since `since`, newest first.
     pub fn since(&self, since: Option<Instant>, most: usize) -> Vec<StoredRecord> {
         let young = self.order.iter().rev().take_while(|(at, _)| since.is_none_or(|s| *at >= s));
         let current = young.filter_map(|(at, call)| {
@@ -77,17 +72,14 @@ impl RecordTable {
         current.take(most).cloned().collect()
     }
 
-    /// The record of a call.
     pub fn get(&self, call: CallId) -> Option<&StoredRecord> {
         self.kept.get(&call).map(|entry| &entry.stored)
     }
 
-    /// All records.
     pub fn iter(&self) -> impl Iterator<Item = &StoredRecord> {
         self.kept.values().map(|entry| &entry.stored)
     }
 
-    /// Forgets the records of a user.
     pub fn forget_user(&mut self, user: &str) {
         let mut gone = 0;
         self.kept.retain(|_, entry| {
@@ -98,10 +90,10 @@ impl RecordTable {
         self.bytes -= gone;
     }
 
-    /// Forgets what is too old or too much, oldest first.
+    /// Evicts records that exceed a limit, oldest first.
     pub fn trim(&mut self, now: Instant) {
         if self.order.capacity() > 8 * self.order.len() + SLACK {
-            // Returns the memory of a burst of calls.
+            // Free the memory after a burst of calls.
             self.order.shrink_to_fit();
             self.kept.shrink_to_fit();
         }
@@ -119,7 +111,6 @@ impl RecordTable {
         }
     }
 
-    /// How many there are.
     pub fn len(&self) -> usize {
         self.kept.len()
     }

@@ -1,4 +1,4 @@
-//! What is kept of calls, and for how long.
+//! Eviction and updates of the record table.
 
 use bytes::Bytes;
 

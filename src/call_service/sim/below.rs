@@ -1,4 +1,4 @@
-//! Cancelling a chained call that has ended, and left calls behind, on several nodes.
+//! Cancellation of a completed chained call whose descendants still run, on several nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::calls::tree::TreeEvent;
 use crate::errno::Errno;
 use crate::id::{CallId, FunctionKey};
 
-/// What runs, once all else has ended: the last call of the chain.
+/// Waits until only the last call of the chain is running, and returns it.
 async fn last_of(world: &CallSimWorld, root: CallId) -> AttemptRun {
     loop {
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -29,7 +29,7 @@ async fn parent_of(node: &SimCallNode, call: CallId) -> CallId {
     record.parent.expect("it was chained")
 }
 
-/// Cancels a call so many above the last one of the chain, through each node.
+/// Cancels the ancestor `levels` above the last call of the chain, once through each node.
 fn cancels(above: usize) {
     for through in 0..3 {
         on_three_nodes(|world: Arc<CallSimWorld>, nodes: Vec<SimCallNode>| async move {

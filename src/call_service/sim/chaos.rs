@@ -1,4 +1,4 @@
-//! What goes wrong, and that all is well again afterwards.
+//! Injects faults under load, then heals them and checks that the cluster recovers.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,14 +11,13 @@ use crate::errno::Errno;
 use crate::id::NodeId;
 use crate::wire::calls::CallPhase;
 
-/// How long things go wrong.
 const RAGE: Duration = Duration::from_secs(14);
-/// The longest deadline of a call, the grace of a silent node, and some for all to be known.
+/// The longest deadline of a call, plus the grace for an unresponsive node and a margin.
 const SETTLE: Duration = Duration::from_secs(18);
 
-/// Load, under faults.
+/// Runs client load while injecting faults.
 pub async fn rage(world: &Arc<CallSimWorld>) -> Result<(), String> {
-    // Sessions are opened, and known.
+    // Wait until sessions are open and known to all nodes.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let from = now();
     if world.setup.faults {
@@ -79,7 +78,7 @@ fn fault(world: &Arc<CallSimWorld>) {
     lost_homes(world);
 }
 
-/// Who is cut off may be given up by the others.
+/// A partitioned or paused coordinator may be declared lost.
 fn lost_homes(world: &CallSimWorld) {
     let mut state = world.state();
     let ids: Vec<NodeId> = state.lives.keys().copied().collect();
@@ -121,7 +120,7 @@ fn stand_still(world: &Arc<CallSimWorld>, node: NodeId, length: Duration) {
     });
 }
 
-/// As by SIGTERM, and a start right after the end.
+/// Simulates SIGTERM, followed by an immediate restart.
 fn stop(world: &Arc<CallSimWorld>, id: NodeId, grace: Duration) {
     let Some(node) = world.state().nodes.get(&id).cloned() else { return };
     let world = world.clone();
@@ -145,7 +144,7 @@ fn start_all(world: &Arc<CallSimWorld>) {
     ids.into_iter().for_each(|id| world.start(id));
 }
 
-/// Ends all faults, and demands that every call ends and nothing is left of it.
+/// Heals all faults, and checks that every call completes and leaks nothing.
 pub async fn heal(world: &Arc<CallSimWorld>) -> Result<(), String> {
     {
         let mut state = world.state();
@@ -178,7 +177,7 @@ pub async fn heal(world: &Arc<CallSimWorld>) -> Result<(), String> {
     state.checks.settled(&state.nodes)
 }
 
-/// Every node is asked about every call that was accepted.
+/// Looks up every acknowledged call on every node.
 async fn records(world: &Arc<CallSimWorld>) -> Result<(), String> {
     let calls: Vec<_> = {
         let state = world.state();
@@ -201,7 +200,7 @@ async fn records(world: &Arc<CallSimWorld>) -> Result<(), String> {
     Ok(())
 }
 
-/// A durable record is never forgotten; another one only by age or with the nodes that kept it.
+/// A durable record is never lost. A non-durable one may expire, or be lost with its holders.
 fn forgotten(
     world: &CallSimWorld,
     call: crate::id::CallId,
@@ -214,5 +213,5 @@ fn forgotten(
     if !kept && (old || state.checks.last_fault.is_some()) {
         return Ok(());
     }
-    Err(format!("{call} was accepted, and no node knows it"))
+    Err(format!("{call} was acknowledged, but no node knows it"))
 }

@@ -1,4 +1,4 @@
-//! What clients ask of the cluster.
+//! Simulated clients, and the hooks that report executions to the invariants.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::records::InvokeRequest;
 use crate::wire::calls::{CallPhase, CallRecord};
 
 impl CallSimWorld {
-    /// An instance begins.
+    /// Records the start of an instance, and returns the number of its execution.
     pub fn begins(&self, life: &NodeLife, job: &FunctionJob, live: Option<Arc<LiveCall>>) -> u64 {
         let mut state = self.state();
         let session = state.sessions.is_live(life);
@@ -52,14 +52,13 @@ impl CallSimWorld {
         number
     }
 
-    /// It ended.
     pub fn ends(&self, execution: u64, outcome: &JobOutcome) {
         let end = outcome.result.clone().map_err(|error| error.code);
         self.note((execution, end.as_ref().ok(), 'e'));
         self.state().checks.ends(execution, end);
     }
 
-    /// A client does something.
+    /// Performs a random client operation.
     pub fn client(self: &Arc<Self>) {
         let Some(node) = self.any_node() else { return };
         let choice = self.state().rng.random_range(0..100);
@@ -122,7 +121,7 @@ impl CallSimWorld {
 
     fn open(&self, node: &SimCallNode, due: Duration, what: &str) -> u64 {
         let number = self.number();
-        // By the slowest clock.
+        // Allow for the slowest clock.
         let due = now() + due * 100 / 90;
         let what = format!("{what} {number} at {}", node.life.node);
         self.state().checks.open.insert(number, OpenRequest { node: node.life.node, due, what });
@@ -154,7 +153,7 @@ impl CallSimWorld {
         let young = now() < self.zero + Duration::from_secs(1);
         let explained = fine.contains(&error.code) || error.code == Errno::NoEnt;
         if !explained || (quiet && !young) {
-            state.checks.fail(format!("{what} was refused: {error}"));
+            state.checks.fail(format!("{what} was rejected: {error}"));
         }
     }
 
@@ -167,8 +166,8 @@ impl CallSimWorld {
             let after = Duration::from_millis(state.rng.random_range(1..1_500));
             leaves.then_some(after)
         };
-        // Who follows another's call asks for its record and fetches its output, too; and the nodes
-        // that keep the record must have the end, or their silence must have lasted.
+        // A repeated request also looks up the first call's record and fetches its output, and may
+        // have to wait for unresponsive nodes to time out.
         let (what, longer) = match key {
             Some(_) => ("keyed invoke", Duration::from_millis(18_500)),
             None => ("invoke", Duration::ZERO),
@@ -198,7 +197,7 @@ impl CallSimWorld {
                             state.checks.output(call, end, None, &finished.output);
                         }
                     }
-                    // Its record says of which attempt the output is.
+                    // The record says which attempt produced the output.
                     if let Ok(record) = node.service.records.record(call).await {
                         world.looked(&node, record).await;
                     }
@@ -246,7 +245,7 @@ impl CallSimWorld {
         }));
     }
 
-    /// A record was read.
+    /// Checks a record that a client has read.
     pub async fn looked(&self, node: &SimCallNode, record: CallRecord) {
         let Some(result) = record.result.clone() else {
             if record.phase == CallPhase::Done {

@@ -1,4 +1,4 @@
-//! The deadline of a call whose request names none.
+//! The deadline of a call whose request has no timeout.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use crate::id::{FunctionKey, Name};
 use crate::records::InvokeRequest;
 use crate::records::schedules::{self, ScheduleRule};
 
-/// Makes a plain, a durable, a delayed and a scheduled call, and checks the time that each is given.
+/// Creates a non-durable, a durable, a delayed and a scheduled call, and checks their deadlines.
 fn assert_deadline(function: &'static str, timeout: Option<Duration>, expected: Duration) {
     on_three_nodes(|world, nodes| async move {
         let key = FunctionKey::new("alice", function).unwrap();

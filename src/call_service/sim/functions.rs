@@ -10,7 +10,6 @@ thread_local! {
         const { std::cell::RefCell::new(std::collections::BTreeMap::new()) };
 }
 
-/// How often a function's call is run again when its node is lost.
 pub fn retries(name: &str) -> u32 {
     if name == "again" { 2 } else { 0 }
 }

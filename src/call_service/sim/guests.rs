@@ -1,5 +1,5 @@
-//! What simulated calls do: programs drawn from the seed in their input, so that every attempt does
-//! the same, and what they must return is known.
+//! Simulated guests. A program is generated from the seed in its input, so that every attempt
+//! behaves the same and the expected result is known.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub const CHILD_FAILED: u8 = 255;
 /// The functions, by name.
 pub const FUNCTIONS: [&str; 4] = ["once", "again", "narrow", "short"];
 
-/// The seed of programs that are not drawn.
+/// The seed of [`GuestProgram::chain`].
 const CHAIN: u64 = u64::MAX;
 
 /// What a call does with its children.
@@ -44,7 +44,7 @@ pub struct GuestPlan {
     padding: usize,
 }
 
-/// A program, as it stands in the input.
+/// A program as it is encoded in the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GuestProgram {
     pub seed: u64,
@@ -70,8 +70,8 @@ impl GuestProgram {
         Self { seed, depth: input[8], padding: (input.len() - 9) as u32 }
     }
 
-    /// A call that leaves a child behind at once, which does the same, so many deep; the last one goes
-    /// on for long.
+    /// A chain of `depth` calls below this one. Each chains the next and returns at once, except
+    /// the last, which runs for a long time.
     pub fn chain(depth: u8) -> Self {
         Self { seed: CHAIN, depth, padding: 0 }
     }
@@ -106,7 +106,7 @@ impl GuestProgram {
         let child = |rng: &mut StdRng| {
             let function = rng.random_range(0..8);
             let name = FUNCTIONS.get(function).copied().filter(|name| *name != "short");
-            // Calls of a function with few instances that wait for each other would wait for ever.
+            // Calls of a function with few instances could deadlock by waiting for each other.
             let depth = if name == Some("narrow") { 0 } else { self.depth - 1 };
             (name, GuestProgram::draw(rng, depth))
         };
@@ -137,7 +137,7 @@ impl GuestProgram {
     }
 }
 
-/// Runs a job to its outcome, which tells in its output which execution it was.
+/// Runs a guest. Its output identifies the execution.
 pub async fn run(
     program: GuestProgram,
     control: Arc<CallControl>,

@@ -1,4 +1,4 @@
-//! What a node that stops leaves to the others, and what rows say when two nodes write them.
+//! What a node hands over at shutdown, and conflicting writes to a row.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! The rows of accepted calls in the table of a shard, linearizable for whoever reaches a majority. Requests and
-//! answers are late, and lost with their node.
+//! A simulated call store: one shard's table of rows, linearizable for nodes that reach a majority.
+//! Requests and responses can be delayed or lost.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -20,10 +20,8 @@ use crate::state::values::row_rules::{RowDecision, decide};
 use crate::state::values::{ApplyFault, CallRows, FileId, ShardFileSystem};
 use crate::wire::records::{CallRow, ListRows, RowAnswer, RowChange, RowRequest};
 
-/// Pause before a request that did not reach the owner is repeated.
 const AGAIN: Duration = Duration::from_millis(20);
 
-/// All rows.
 #[derive(Default)]
 pub struct SimRows {
     rows: CallRows,
@@ -32,7 +30,6 @@ pub struct SimRows {
 }
 
 impl SimRows {
-    /// Does what was asked.
     pub fn ask(&mut self, request: &RowRequest, body: &Bytes) -> (RowAnswer, Bytes) {
         let answer = loop {
             let known = self.rows.get(request.call).map(|stored| &stored.row);
@@ -56,7 +53,7 @@ impl SimRows {
     }
 }
 
-/// The files of the rows. Reading what is not there, or not any more, is a bug.
+/// The files of the rows. Reading a missing or deleted file is a bug.
 #[derive(Default)]
 struct SimRowFiles(RefCell<HashMap<FileId, Vec<u8>>>);
 
@@ -95,14 +92,14 @@ impl ShardFileSystem for SimRowFiles {
     }
 }
 
-/// The way of one life of a node to them.
+/// One process's client of the store.
 pub struct SimLedger {
     pub world: Arc<CallSimWorld>,
     pub life: Arc<NodeLife>,
 }
 
 impl SimLedger {
-    /// How long a message is on its way; `None` when it is lost.
+    /// The latency of a message, or `None` if it is lost.
     fn passes(&self) -> Option<Duration> {
         let mut state = self.world.state();
         let reaches = state.sessions.reaches(&self.life);

@@ -1,4 +1,4 @@
-//! A process: its tasks stand still while it is stopped, and are gone when it is killed.
+//! A simulated process, whose tasks are suspended while it is paused and dropped when it is killed.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use crate::clock::skew::{self, ClockSkew};
 use crate::id::{Incarnation, NodeId};
 
-/// One life of a node.
+/// One incarnation of a node.
 pub struct NodeLife {
     pub node: NodeId,
     pub incarnation: Incarnation,
@@ -46,7 +46,7 @@ impl NodeLife {
         tasks.push(handle.abort_handle());
     }
 
-    /// Does something as this process, by its clock.
+    /// Runs a closure with this process's clock.
     pub fn act<T>(&self, act: impl FnOnce() -> T) -> T {
         skew::with(self.clock, act)
     }
@@ -64,7 +64,7 @@ impl NodeLife {
         self.stopped.load(Ordering::SeqCst)
     }
 
-    /// Whether it can do something just now.
+    /// Whether it is alive and not paused.
     pub fn runs(&self) -> bool {
         self.is_alive() && !self.is_stopped()
     }

@@ -1,4 +1,4 @@
-//! Global locks: the table that consensus replicates, for whoever has a session.
+//! Simulated global locks: the table that consensus replicates, shared by all nodes with a session.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,14 +14,13 @@ use crate::wire::consensus::SessionId;
 use crate::wire::locks::{LockAnswer, LockMode, LockOwner};
 use crate::wire::shards::StateKey;
 
-/// How long a change takes to be known.
 pub const COMMIT: Duration = Duration::from_millis(20);
 
 /// The locks of the cluster.
 #[derive(Default)]
 pub struct SimLocks {
     pub table: LockTable,
-    /// The calls that the table has heard of, until their end.
+    /// The calls that are in the table, until they finish.
     pub parties: BTreeSet<LockOwner>,
 }
 

@@ -1,12 +1,13 @@
-//! Whole clusters of calls, records and schedulers in one process and in virtual
-//! time, from a seed. The code that decides is that of a node; the network, the sessions and the
-//! instances are made up. Messages are late and lost with their connection; paths are cut, one way
-//! or both; nodes stand still, stop, lose power, and start again; callers cancel and leave. The
-//! properties in [`invariants`] are checked all the while; at the end all is healed and everything
-//! must have ended and been returned.
+//! A deterministic simulation of whole clusters in one process and in virtual time. Calls, records
+//! and schedulers are the production code; the network, sessions and instances are simulated.
 //!
-//! `FAASM_SEED=7 cargo test --lib call_service::sim` replays one seed, `FAASM_SIM_SEEDS=5000` tries that
-//! many.
+//! The seed determines the faults: messages are delayed, or lost with their connection; links are
+//! partitioned in one or both directions; nodes pause, shut down, lose power and restart; clients
+//! cancel and disconnect. The properties in [`invariants`] are checked throughout. At the end all
+//! faults are healed, and every call must have completed and released its resources.
+//!
+//! `FAASM_SEED=7 cargo test --lib call_service::sim` replays one seed, and `FAASM_SIM_SEEDS=5000`
+//! runs that many.
 
 mod below;
 mod chaos;
@@ -32,16 +33,14 @@ use std::time::Instant;
 
 use world::{CallFault, CallSimSetup, CallSimWorld};
 
-/// Seeds tried by default.
 const SEEDS: u64 = 800;
-/// Seeds that are run twice by default.
+/// The default number of seeds that are run twice to check determinism.
 const REPLAYS: u64 = 12;
-/// Seeds in which a planted bug must be found.
+/// An injected bug must be found within this many seeds.
 const PLANTED: u64 = 100;
-/// Failures after which a core stops to look for more.
 const FEW: usize = 12;
 
-/// True time; the nodes' clocks run faster and slower.
+/// The true time, from which the nodes' clocks drift.
 fn now() -> Instant {
     tokio::time::Instant::now().into_std()
 }
@@ -50,12 +49,12 @@ fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
-/// Of every eight seeds, one has neither faults nor callers that give up, and one no faults.
+/// Of every eight seeds, one has neither faults nor impatient clients, and one has no faults.
 fn setup(seed: u64, plant: Option<CallFault>) -> CallSimSetup {
     CallSimSetup { faults: seed % 8 > 1, fickle: !seed.is_multiple_of(8), plant }
 }
 
-/// Runs one seed to the end: chaos, then healing. Returns a digest of all that happened.
+/// Runs one seed: faults, then recovery. Returns a digest of all events.
 fn run(seed: u64, plant: Option<CallFault>) -> Result<u64, String> {
     let run = || {
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -79,7 +78,7 @@ fn run(seed: u64, plant: Option<CallFault>) -> Result<u64, String> {
     })
 }
 
-/// Runs seeds on all cores; returns those that failed, in order, as each core found its first few.
+/// Runs seeds on all cores, and returns the first few failures of each core, sorted by seed.
 fn failures(seeds: std::ops::Range<u64>, plant: Option<CallFault>) -> Vec<(u64, String)> {
     let threads = std::thread::available_parallelism().map_or(1, usize::from) as u64;
     std::thread::scope(|scope| {
@@ -118,7 +117,7 @@ fn a_seed_replays_the_same_run() {
     assert_ne!(run(3, None), run(4, None), "the digest tells runs apart");
 }
 
-/// Proof that the simulation finds what it is for.
+/// Checks that the simulation detects an injected bug.
 fn is_found(plant: CallFault, as_what: &str) {
     let found = (0..PLANTED).find_map(|seed| run(seed, Some(plant)).err());
     let why = found.expect("no seed noticed it");

@@ -1,6 +1,6 @@
-//! The network between simulated nodes: a connection per pair, as of QUIC. What is sent on a
-//! connection arrives once and in order, late when the path loses packets, and not at all when the
-//! connection ends before. Datagrams are lost, doubled and reordered.
+//! The simulated network, with one QUIC-like connection per pair of nodes. Messages on a connection
+//! arrive once and in order. Packet loss delays them, and they are lost if the connection closes
+//! first. Datagrams can be lost, duplicated and reordered.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -14,10 +14,8 @@ use crate::id::{Incarnation, NodeId};
 use crate::net::Peer;
 use crate::wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
 
-/// A silent peer is down after this long.
 pub const SILENCE: Duration = Duration::from_secs(3);
 
-/// What travels.
 #[derive(Debug, Clone)]
 #[expect(clippy::large_enum_variant, reason = "messages are matched in place")]
 pub enum CallPacketBody {
@@ -29,7 +27,6 @@ pub enum CallPacketBody {
     Datagram(Bytes),
 }
 
-/// What travels, from where to where.
 #[derive(Debug, Clone)]
 pub struct CallPacket {
     pub from: Peer,
@@ -44,14 +41,13 @@ pub struct ConnectionEnd {
     heard: Instant,
 }
 
-/// All of it.
 #[derive(Default)]
 pub struct CallNetwork {
-    /// Packets lost and sent again, per thousand.
+    /// Packets that are lost and retransmitted, per thousand.
     pub loss: u32,
-    /// Datagrams doubled, per thousand.
+    /// Datagrams that are duplicated, per thousand.
     pub doubled: u32,
-    /// Directed paths that carry nothing.
+    /// Directed links that are partitioned.
     pub cut: BTreeSet<(NodeId, NodeId)>,
     ends: BTreeMap<(NodeId, NodeId), ConnectionEnd>,
     links: u64,
@@ -59,9 +55,9 @@ pub struct CallNetwork {
     numbered: u64,
     /// When the last packet of each ordered stream arrives.
     streams: BTreeMap<(NodeId, NodeId), Instant>,
-    /// What waits for a path that is cut.
+    /// Packets that wait for a partition to heal.
     stalled: BTreeMap<(NodeId, NodeId), VecDeque<CallPacket>>,
-    /// What waits in the socket of a process that is stopped.
+    /// Packets that wait in the socket of a paused process.
     held: BTreeMap<NodeId, VecDeque<CallPacket>>,
 }
 
@@ -122,7 +118,7 @@ impl CallNetwork {
         self.planned.first_key_value().map(|((at, _), _)| *at)
     }
 
-    /// The next packet that has arrived at a process that runs, on a connection that lasts.
+    /// Returns the next packet that has reached a running process on a live connection.
     pub fn arrived(
         &mut self,
         now: Instant,
@@ -152,7 +148,7 @@ impl CallNetwork {
         None
     }
 
-    /// Paths were healed, or processes go on: what waited for that is on its way again.
+    /// Resends the packets that were waiting for a healed partition or a resumed process.
     pub fn release(
         &mut self,
         now: Instant,

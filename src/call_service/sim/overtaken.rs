@@ -1,13 +1,13 @@
-//! A call whose large input comes on a stream of its own, behind what is said of the call.
+//! A cancellation that overtakes its call, whose large input travels on a separate stream.
 
 use std::time::Duration;
 
 use super::guests::GuestProgram;
 use super::repeats::{on_three_nodes, request};
 
-/// Longer than what travels with a message.
+/// Too large to be sent inline.
 const LARGE: u32 = 70_000;
-/// Calls that are cancelled; about every second cancel comes before the input.
+/// About half of the cancellations arrive before the input.
 const CALLS: usize = 20;
 
 #[test]

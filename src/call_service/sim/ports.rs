@@ -1,4 +1,4 @@
-//! What a simulated node gives its calls instead of QUIC, Raft and WebAssembly.
+//! The simulated replacements of QUIC, Raft and WebAssembly.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,7 +31,7 @@ struct SimPorts {
     peers: watch::Receiver<Arc<PeerTable>>,
 }
 
-/// The ports of one life of a node.
+/// Creates the ports of one process.
 pub fn of(
     world: &Arc<CallSimWorld>,
     life: &Arc<NodeLife>,
@@ -54,7 +54,7 @@ pub fn of(
         spans: None,
         spill: None,
         spawner: Box::new(move |task| spawner.spawn(task)),
-        // Spread, as random ones are, but the same in each run.
+        // Well distributed like random ids, but deterministic.
         random: Box::new(move || {
             u128::from(drawer.number()).wrapping_mul(0x9E37_79B9_7F4A_7C15_F39C)
         }),
@@ -119,7 +119,7 @@ impl CallTransport for SimPorts {
                 return Err("simulated".to_owned());
             }
             let bytes = answer.map_err(|error| error.to_string())?;
-            let bytes = bytes.ok_or("that node has them no more")?.1;
+            let bytes = bytes.ok_or("the node no longer has the data")?.1;
             (bytes.len() as u64 == len).then_some(bytes).ok_or_else(|| "other bytes".to_owned())
         })
     }
@@ -198,7 +198,7 @@ impl InstanceHost for SimPorts {
     fn run(&self, job: FunctionJob) {
         let world = self.world.clone();
         let life = self.life.clone();
-        // Looked up now: a newer attempt may be in its place when its task begins.
+        // Look it up now, because a newer attempt may have replaced it when the task starts.
         let node = world.state().nodes.get(&life.node).cloned();
         let live = node.and_then(|node| node.service.calls.live(job.call.call));
         let root = live.as_ref().map(|live| live.spec.tree.root);

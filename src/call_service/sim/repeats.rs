@@ -1,4 +1,5 @@
-//! A request that is repeated with its key while nobody knows whether the first one was taken.
+//! Durable calls: repeated requests with an idempotency key, restarts, and the loss of a
+//! coordinator.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,7 +60,7 @@ pub fn request() -> InvokeRequest {
     }
 }
 
-/// All see the same end; returns it.
+/// Checks that all nodes see the same outcome, and returns it.
 pub async fn ends_for_all(nodes: &[SimCallNode], call: CallId) -> ObservedEnd {
     let mut ends = Vec::new();
     for node in nodes {
@@ -126,14 +127,15 @@ fn accepted_calls_and_their_ends_outlive_all_nodes() {
     });
 }
 
-/// Kills the home of a call that runs; how it ends, and how often it ran.
+/// Kills the coordinator of a running call. Returns the call's outcome and its number of
+/// executions.
 fn with_its_home_killed(function: &'static str, killed: &'static [u64]) -> (ObservedEnd, usize) {
     let (told, end) = std::sync::mpsc::channel();
     on_three_nodes(|world, nodes| async move {
         let key = FunctionKey::new("alice", function).unwrap();
         let program = GuestProgram { seed: 1, depth: 0, padding: 0 };
         let first = InvokeRequest { key, input: program.to_input(), ..request() };
-        // Long enough to be there when its home dies, and it ends by itself when it runs again.
+        // Runs long enough to be in flight when its coordinator dies, and completes when retried.
         let input = GuestProgram::chain(0).to_input();
         let call = nodes[0].service.invoker.submit(InvokeRequest { input, ..first }).await;
         let call = call.expect("it is accepted");
@@ -165,7 +167,7 @@ fn a_home_that_stood_still_for_too_long_neither_ends_nor_cancels_the_next_try() 
         let key = FunctionKey::new("alice", "again").unwrap();
         let input = GuestProgram::chain(0).to_input();
         let long = InvokeRequest { key, input, pin: vec![NodeId(1)], ..request() };
-        // Its home runs it itself; the next try runs elsewhere.
+        // The coordinator runs the first attempt itself, and the retry runs elsewhere.
         let call = nodes[0].service.invoker.submit(InvokeRequest { pin: Vec::new(), ..long }).await;
         let call = call.expect("it is accepted");
         tokio::time::sleep(Duration::from_millis(300)).await;
@@ -175,7 +177,7 @@ fn a_home_that_stood_still_for_too_long_neither_ends_nor_cancels_the_next_try() 
             let state = world.state();
             state.checks.executions.iter().filter(|e| e.call == call).count()
         };
-        assert_eq!(tries(&world), 2, "it is tried again while its home stands still");
+        assert_eq!(tries(&world), 2, "the call should be retried while its coordinator is paused");
         nodes[0].life.stop(false);
         world.pulse();
         assert_eq!(ends_for_all(&nodes, call).await, Ok(0));

@@ -11,7 +11,7 @@ use crate::records::InvokeRequest;
 use crate::records::schedules::{self, ScheduleRule};
 use crate::wire::records::{ListRows, MAX_ROW_PIECE};
 
-/// An input that is written in three pieces.
+/// An input that is written in three chunks.
 const LARGE: u32 = 2 * MAX_ROW_PIECE as u32 + 1_000;
 
 fn put(

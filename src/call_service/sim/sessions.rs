@@ -1,5 +1,6 @@
-//! Sessions as consensus gives them, without its inside: a node has one while it reaches a
-//! majority, believes in it for 3 s, and the others hear of its end later than that.
+//! A model of the sessions that consensus provides. A node has a session while it reaches a
+//! majority, and trusts it for 3 s after the last renewal. Other nodes learn of its end only after
+//! that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,18 +17,16 @@ const LEASE: Duration = Duration::from_secs(3);
 /// How much later than its node the cluster ends a session.
 const LATER: Duration = Duration::from_millis(400);
 
-/// All of them.
 pub struct SimSessions {
     nodes: usize,
     granted: BTreeMap<NodeId, (Incarnation, Instant)>,
     open: BTreeMap<NodeId, (Incarnation, u64)>,
-    /// What each node has heard: the last session that was opened, and those that are open.
+    /// Each node's view: the last session that was opened, and those that are open.
     known: BTreeMap<NodeId, (u64, OpenSessions)>,
     /// The last session that was opened.
     newest: u64,
-    /// Who grants them.
     leader: Option<NodeId>,
-    /// Who reached a majority last.
+    /// The nodes that reached a majority at the last tick.
     served: BTreeSet<NodeId>,
 }
 
@@ -78,7 +77,7 @@ impl SimSessions {
         })
     }
 
-    /// Renews and ends them.
+    /// Renews and expires sessions.
     pub fn pulse(
         &mut self,
         now: Instant,
@@ -114,7 +113,7 @@ impl SimSessions {
             });
         }
         for life in &served {
-            // What was agreed is heard of a little later.
+            // Nodes learn of commits with a delay.
             if rng.random_bool(0.7) {
                 self.known.insert(life.node, (self.newest, self.open.clone()));
             }

@@ -1,4 +1,4 @@
-//! A cluster in one process: nodes with the real calls and schedulers, on simulated time.
+//! A simulated cluster: nodes with the production call service and scheduler, in virtual time.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -28,36 +28,34 @@ use crate::net::{PeerStatus, PeerTable};
 use crate::scheduler::{Scheduler, SchedulerParts};
 use crate::wire::calls::{CallMessage, CallReply};
 
-/// By how much clocks run faster or slower, in percent: as far as sessions allow for.
+/// The maximum clock drift that sessions tolerate, in percent.
 const DRIFT: u32 = 10;
 
 /// How a run is set up.
 #[derive(Debug, Clone, Copy)]
 pub struct CallSimSetup {
-    /// Whether anything goes wrong.
     pub faults: bool,
-    /// Whether callers cancel, leave, and set short deadlines.
+    /// Whether clients cancel, disconnect, and set short deadlines.
     pub fickle: bool,
-    /// A bug that is to be found.
+    /// A bug that the simulation must detect.
     pub plant: Option<CallFault>,
 }
 
-/// What a broken part of a node would do.
+/// A bug that can be injected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CallFault {
-    /// A node believes in its session when that is over.
+    /// A node trusts its session after it has ended.
     SessionsLast,
-    /// Cancels are not passed on to other nodes.
+    /// Cancellations are not forwarded to other nodes.
     CancelsVanish,
-    /// Some instances end without telling.
+    /// Some instances terminate without reporting their outcome.
     EndsUntold,
-    /// Other nodes do not hear that a call waits for a lock.
+    /// Other nodes are not notified that a call waits for a lock.
     WaitsUntold,
-    /// The end of a call does not release its locks.
+    /// A finished call does not release its locks.
     LocksStay,
 }
 
-/// One node, while it lives.
 #[derive(Clone)]
 pub struct SimCallNode {
     pub life: Arc<NodeLife>,
@@ -67,10 +65,9 @@ pub struct SimCallNode {
     pub table: watch::Sender<Arc<PeerTable>>,
 }
 
-/// An answer that is waited for.
 type PendingAnswer = Option<(CallReply, Bytes)>;
 
-/// What changes.
+/// The mutable state of a simulation.
 pub struct CallSimState {
     pub rng: StdRng,
     pub network: CallNetwork,
@@ -85,12 +82,11 @@ pub struct CallSimState {
     numbers: u64,
 }
 
-/// All of it.
 pub struct CallSimWorld {
     pub setup: CallSimSetup,
     pub zero: Instant,
     pub arrivals: Notify,
-    /// Slots and places of each node.
+    /// The run permits and instance permits of each node.
     pub size: (usize, usize),
     state: Mutex<CallSimState>,
 }
@@ -135,13 +131,13 @@ impl CallSimWorld {
         self.state().digest.finish()
     }
 
-    /// Notes something that happened.
+    /// Adds an event to the digest.
     pub fn note(&self, what: impl Hash) {
         let at = now().saturating_duration_since(self.zero).as_micros();
         (at, what).hash(&mut self.state().digest);
     }
 
-    /// A node that runs, by chance.
+    /// Picks a running node at random.
     pub fn any_node(&self) -> Option<SimCallNode> {
         let mut state = self.state();
         let running: Vec<_> = state.nodes.values().filter(|n| n.life.runs()).cloned().collect();
@@ -152,7 +148,7 @@ impl CallSimWorld {
         running.get(at).cloned()
     }
 
-    /// Starts a node that does not live.
+    /// Starts a node, unless it is alive.
     pub fn start(self: &Arc<Self>, id: NodeId) {
         let (incarnation, rate) = {
             let mut state = self.state();
@@ -211,14 +207,14 @@ impl CallSimWorld {
         }
     }
 
-    /// A number that was not used before; of a waiting answer, or of an id.
+    /// Returns a fresh number, for a request or an id.
     pub fn number(&self) -> u64 {
         let mut state = self.state();
         state.numbers += 1;
         state.numbers
     }
 
-    /// Whether a large input does not arrive whole.
+    /// Whether to break the transfer of a large input.
     pub fn breaks_stream(&self) -> bool {
         self.setup.faults && self.state().rng.random_range(0..8) == 0
     }
@@ -228,7 +224,7 @@ impl CallSimWorld {
         if self.setup.fickle && user.as_str() == "bob" { 7 } else { 0 }
     }
 
-    /// Where the answer of a request will come.
+    /// Registers a request, and returns the receiver of its response.
     pub fn ask(&self, life: &NodeLife, number: u64, link: u64) -> oneshot::Receiver<PendingAnswer> {
         let (send, receive) = oneshot::channel();
         self.state().asked.insert(number, (life.node, link, send));
@@ -313,7 +309,7 @@ impl CallSimWorld {
             }
         });
         if let Some(error) = refused {
-            self.state().checks.fail(format!("{to} was told what no honest peer says: {error}"));
+            self.state().checks.fail(format!("{to} received a malformed message: {error}"));
         }
     }
 
@@ -331,7 +327,7 @@ impl CallSimWorld {
         }
     }
 
-    /// Connections and sessions live on, or end.
+    /// Advances connections and sessions.
     pub fn pulse(&self) {
         let now = now();
         let (changed, nodes, delays) = {
@@ -341,12 +337,12 @@ impl CallSimWorld {
             network.release(now, lives, rng);
             sessions.pulse(now, lives, &network.cut, rng);
             locks.end(|party| sessions.opened(party.session.node) != party.session.opened);
-            // Who asked on a connection that is gone gets no answer.
+            // A request on a closed connection gets no response.
             let lasts = |of: NodeId, link: u64| {
                 lives.keys().any(|peer| network.end(of, *peer).is_some_and(|p| p.link == link))
             };
             asked.retain(|_, (of, link, _)| lasts(*of, *link));
-            // A busy node hears of it late.
+            // A busy node notices the change late.
             let mut delay = || match rng.random_range(0..5) {
                 0 => rng.random_range(0..400_000),
                 _ => rng.random_range(0..5_000),
@@ -377,7 +373,7 @@ impl CallSimWorld {
     }
 }
 
-/// The queue and the calls hold each other.
+/// Breaks the reference cycle between the queue and its calls.
 fn forget(node: &SimCallNode) {
     let hosted: Vec<_> = node.service.calls.read(|tree| tree.hosted().cloned().collect());
     for live in hosted {

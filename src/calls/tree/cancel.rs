@@ -1,4 +1,4 @@
-//! Which calls end before their time: by a cancel, a deadline, or the loss of a node.
+//! Aborts calls because of a cancellation, a deadline, a fence, or the loss of a node.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use crate::id::{Attempt, CallId, NodeId};
 use crate::instance::EndReason;
 use crate::wire::calls::CallMessage;
 
-/// How long after its tree's deadline a call is awaited: its node must have ended it by then.
+/// How long after the deadline the origin still waits for a remote node to report the abort.
 pub const GRACE: Duration = Duration::from_secs(2);
 
 impl CallTree {
@@ -61,7 +61,7 @@ impl CallTree {
         for root in self.made_where(|made| made.spec.tree.depth == 0) {
             let term = self.made[&root].spec.tree.term;
             self.effects.push(TreeEffect::TellAll(CallMessage::CancelTree(root, term).into()));
-            // One in the queue here ends at once, as a call that never began.
+            // A root that is queued here fails at once, as a call that never started.
             if !self.live(root).is_some_and(|live| live.is_queued()) {
                 self.give_up(root, reason.error());
             }
@@ -71,8 +71,7 @@ impl CallTree {
     pub(super) fn disconnected(&mut self, node: NodeId, next: Option<u64>) {
         self.lose(|route| route.node == node && (next.is_none() || route.link != next));
         let link_of = |live: &LiveCall| live.caller.filter(|by| by.node == node).map(|by| by.link);
-        // Calls may have arrived on the next connection before this node noticed it: their trees
-        // live on.
+        // Calls may have arrived on the next connection before this event. Their trees survive.
         let arrived = self.hosted().filter(|live| next.is_some() && link_of(live) == next);
         let arrived: BTreeSet<CallId> = arrived.map(|live| live.spec.tree.root).collect();
         self.stop_where(|live| {
@@ -84,13 +83,14 @@ impl CallTree {
         });
     }
 
-    /// The calls on these routes run again, or end as lost.
+    /// Retries or fails the calls on the routes that `is_lost` selects.
     pub(super) fn lose(&mut self, is_lost: impl Fn(CallRoute) -> bool) {
         for call in self.made_where(|made| made.route.is_some_and(&is_lost)) {
             let made = &self.made[&call];
-            let node = made.route.map_or(self.me, |route| route.node);
+            let node = made.route.expect("only routed calls were selected").node;
             let detail = format!(
-                "{node}, which ran the call, was lost; a function uploaded with --retries is run again"
+                "node {node} was lost while running the call; upload the function with \
+                 --retries to retry such calls"
             );
             let lost = CallError::new(Errno::HostLost, detail);
             let error = made.cancelled.map_or(lost, EndReason::error);
@@ -102,13 +102,14 @@ impl CallTree {
         self.stop_where(|live| live.overdue(now));
         for call in self.made_where(|made| now >= made.spec.tree.deadline + GRACE) {
             let Some(route) = self.made[&call].route else { continue };
-            let detail = format!("{} did not report the call's end by its deadline", route.node);
+            let detail =
+                format!("node {} did not report the call's result by its deadline", route.node);
             self.cancel_made(call, EndReason::TimedOut);
             self.give_up(call, CallError::new(Errno::TimedOut, detail));
         }
     }
 
-    /// Stops this attempt and those before it, as far as they are here.
+    /// Aborts the attempts on this node up to and including `last`.
     pub(super) fn stop_attempts(&mut self, last: AttemptId, reason: EndReason) {
         let here = self.hosted.range((last.0, Attempt(0))..=last);
         for id in here.map(|(id, _)| *id).collect::<Vec<_>>() {
@@ -116,13 +117,13 @@ impl CallTree {
         }
     }
 
-    /// Ends a call for its maker without waiting for the node that has it.
+    /// Completes a call with `error` without waiting for the node that runs it.
     fn give_up(&mut self, call: CallId, error: CallError) {
         self.complete(call, CallEnd::failed(self.me, self.made[&call].attempt, error).into());
     }
 
     fn cancel_where(&mut self, reason: EndReason, picks: impl Fn(&CallSpec) -> bool) {
-        // One by one, since a message about a whole tree may overtake a start on its way.
+        // Cancel each call separately, because a message about the whole tree may overtake a start.
         for call in self.made_where(|made| picks(&made.spec)) {
             self.cancel_made(call, reason);
         }
@@ -147,7 +148,8 @@ impl CallTree {
         }
     }
 
-    /// The children of a call follow when it has ended: until then it may chain more.
+    /// Aborts an attempt. Its children are cancelled once it has finished, because it may chain
+    /// more until then.
     fn stop(&mut self, id: AttemptId, reason: EndReason) {
         let Some(hosted) = self.hosted.get_mut(&id).filter(|hosted| hosted.stopped.is_none())
         else {

@@ -1,4 +1,4 @@
-//! What happens to the calls of a node, and what is to be done about it.
+//! The events and effects of the call tree.
 
 use std::sync::Arc;
 
@@ -16,119 +16,113 @@ use crate::wire::calls::CallMessage;
 
 /// A call that needs a node to run on.
 pub struct UnplacedCall {
-    /// The call.
     pub spec: Arc<CallSpec>,
-    /// The attempt to make.
     pub attempt: Attempt,
-    /// Its permit on this node, if there was room.
+    /// Its permit on this node, if there was capacity.
     pub permit: Option<CallPermit>,
-    /// Nodes that refused this attempt.
     pub refused_by: Vec<NodeId>,
 }
 
-/// Who made a call, and waits for it.
+/// The caller that waits for a call.
 pub struct CallMaker {
     /// The call that chained it; `None` for a client.
     pub parent: Option<Arc<LiveCall>>,
-    /// Where its end appears.
     pub completion: Arc<Completion>,
-    /// Takes the error if no node has room. Dropped as soon as some node may have the call.
+    /// Receives the error if no node has capacity. Dropped as soon as some node may have admitted
+    /// the call.
     pub refusal: Option<oneshot::Sender<CallError>>,
 }
 
-/// The way on which a call is sent. The call is lost when the connection or the session ends.
+/// Where a call was sent. The call is lost when this connection or session ends.
 #[derive(Debug, Clone, Copy)]
 pub struct CallRoute {
-    /// The other node.
     pub node: NodeId,
-    /// The connection to it.
+    /// The id of the connection.
     pub link: Option<u64>,
-    /// Its session, as far as this node has heard.
+    /// The node's session, as far as this node knows.
     pub session: Option<u64>,
 }
 
-/// Which calls are to end.
+/// Selects the calls to cancel.
 #[derive(Debug, Clone)]
 pub enum CancelScope {
-    /// This attempt of a call, and those before it.
+    /// This attempt of a call, and all earlier ones.
     Attempts(AttemptId),
-    /// What this attempt has chained.
+    /// The calls that this attempt has chained.
     Children(AttemptId),
-    /// All below a chained call, also below children that have ended.
+    /// All descendants of a chained call, including those of completed children.
     Below(CallId),
-    /// The tree of this root, of this term and those before.
+    /// The tree of this root, up to and including this fencing token.
     Tree(CallId, u32),
-    /// The calls of a user.
     User(Name),
     /// The calls that other nodes sent here.
     FromPeers,
-    /// All.
     All,
 }
 
-/// Something that happened. Events and effects are small: a guest that chains a call has several on its stack, whose
-/// pages it keeps while it waits.
+/// An input of the call tree. Events and effects are kept small, because a guest that chains a call
+/// has several on its stack, whose pages stay resident while it waits.
 pub enum TreeEvent {
-    /// A client or a function made a call on this node.
+    /// A client or a function created a call on this node.
     Made(UnplacedCall, CallMaker),
-    /// No node has room for it.
+    /// The call could not be placed on any node.
     NoRoom(AttemptId, CallError),
-    /// The scheduler chose another node for it, at once or while it was queued here.
+    /// The scheduler chose another node for the call, either at once or while it was queued here.
     Routed(UnplacedCall, CallRoute, RemotePermit),
-    /// A call has its permit here, whichever node made it; and whether that node waits to hear so.
+    /// A local or remote call has its permit here. The flag requests an immediate confirmation.
     Admitted(Arc<LiveCall>, bool),
-    /// A call here has ended, and its locks are released.
+    /// An attempt on this node has terminated, and its locks are released.
     Finished(Arc<LiveCall>, Box<CallEnd>),
-    /// A node has taken a call that was sent to it.
+    /// A node has admitted a call that was sent to it.
     Confirmed(NodeId, AttemptId),
-    /// It has not, or the call could not be sent.
+    /// A node has rejected a call, or the call could not be sent.
     Refused(NodeId, AttemptId, CallError),
-    /// It has reported the call's end.
+    /// A node has reported the outcome of a call.
     Reported(CallId, Box<CallEnd>),
-    /// Calls are to end.
     Cancel(CancelScope, EndReason),
-    /// The node that made an attempt cancels it; it may not have arrived yet.
+    /// The origin has cancelled an attempt, which may not have arrived yet.
     Withdrawn(AttemptId),
-    /// Another node answers for this root after this term: the tree ends, and never starts again.
+    /// The coordinator with this fencing token is being replaced. Its tree is aborted and never
+    /// starts again.
     Overtaken(CallId, u32),
-    /// This node no longer answers for its root calls, wherever they run.
+    /// This node no longer coordinates its root calls, wherever they run.
     AbandonRoots(EndReason),
-    /// A call waits for a global lock, or one below it does.
+    /// A call or one of its descendants waits for a global lock.
     WaitsForLock(CallId),
-    /// The connection to a node has ended; this is the next one, if there is one already.
+    /// The connection to a node has closed. Has the id of the next connection, if there is one.
     Disconnected(NodeId, Option<u64>),
-    /// This session of a node is over; `None` for all of them.
+    /// This session of a node has ended; `None` means all its sessions.
     SessionOver(NodeId, Option<u64>),
-    /// It is time to confirm calls of other nodes that still run.
+    /// Timer: confirm the calls from other nodes that are still running.
     ConfirmDue,
-    /// It is time to look at deadlines.
+    /// Timer: check deadlines.
     DeadlinesDue,
 }
 
-/// Something to do.
+/// An action that the call tree requests.
 pub enum TreeEffect {
     /// Ask the scheduler where a call runs.
     Place(UnplacedCall),
     /// Record a retry in the call's attempt log, and then place it.
     RecordRetry(UnplacedCall),
-    /// Send an attempt to a node; with `true` it may wait there.
+    /// Send an attempt to a node. The flag allows it to be queued there.
     Send(NodeId, Arc<CallSpec>, Attempt, bool),
     /// Run a call here, or queue it.
     Start(Arc<LiveCall>),
-    /// End a call that runs or is queued here.
+    /// Abort a call that is running or queued here.
     Stop(Arc<LiveCall>, EndReason),
-    /// Tell a node that its call was taken.
+    /// Confirm to the origin that its call was admitted.
     Confirm(NodeId, AttemptId),
-    /// Return the permits of a call that is not taken after all, and tell its node.
+    /// Release the permits of a call that was not admitted after all, and notify its origin.
     Reject(Arc<LiveCall>, CallError),
-    /// Tell a node how its call ended.
+    /// Send an outcome to the call's origin.
     Report(NodeId, Arc<LiveCall>, Box<CallEnd>),
-    /// Tell the maker of a call how it ended.
+    /// Deliver an outcome to the caller on this node.
     Complete(Arc<CallSpec>, CallMaker, Box<CallEnd>),
-    /// Have a call report its waits from now on, so that deadlocks are found.
+    /// Make a call report its waits from now on, for deadlock detection.
     Involve(Arc<LiveCall>),
     /// Send a message to a node.
     Tell(NodeId, Box<CallMessage>),
-    /// Send it to all nodes.
+    /// Send a message to all connected nodes.
     TellAll(Box<CallMessage>),
 }

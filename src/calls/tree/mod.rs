@@ -1,8 +1,28 @@
-//! This node's part of all trees of calls: those that were made here, and those that run here.
-//! Pure: an event and the time go in, effects come out.
+//! This node's part of all call trees. Pure: an event and the time go in, and effects come out.
 //!
-//! The way down is `Made` → `Place` → (`Routed` → `Send`, and on the other node) `Admitted` →
-//! `Start`. The way back is `Finished` → (`Report`, and on the first node `Reported`) → `Complete`.
+//! The protocol is remote procedure call with deadline and cancellation propagation, as in gRPC,
+//! and with orphan termination, as in Nelson's RPC. It differs in that the scheduler chooses the
+//! callee, which may reject the call, and that a child may outlive a parent that returns normally.
+//!
+//! A call is *originated* on the node of its caller, and *hosted* on the node that runs it, which
+//! may be the same. It starts with `Created` → `Place` → (`Routed` → `Send`, and on the other node)
+//! `Admitted` → `Start`. Its outcome returns with `Finished` → (`Report`, and on the origin
+//! `Reported`) → `Complete`.
+//!
+//! Why this is safe:
+//! - A call completes once. `complete` is the only function that removes an originated call, and it
+//!   ignores all attempts but the current one. Messages about an attempt count only if they come
+//!   from the node to which it is routed.
+//! - An attempt runs at most once. It is placed again under the same number only if it is known not
+//!   to have started. If its connection or its node's session ends, it may have run, so the call
+//!   fails or is retried under a higher number.
+//! - The attempts of a call never overlap on one node, where they would share the call's locks. A
+//!   newer attempt aborts the older ones, and is held back until they have finished.
+//! - Orphans are aborted. A node aborts an attempt when it loses the connection to the origin or to
+//!   the tree's coordinator, and at the tree's deadline. The children of an aborted attempt are
+//!   cancelled when it has finished, because it can chain more until then.
+//! - A cancellation or a fence can overtake the start of its call, so both are remembered for a
+//!   while and checked on admission.
 
 mod cancel;
 mod event;
@@ -27,26 +47,26 @@ use crate::instance::EndReason;
 use crate::scheduler::RemotePermit;
 use crate::wire::calls::CallMessage;
 
-/// A call that was made here, until its maker has its end.
+/// A call that originated here, until its outcome is delivered.
 struct MadeCall {
     spec: Arc<CallSpec>,
     attempt: Attempt,
     maker: CallMaker,
-    /// `None` while it is being placed, or is on this node.
+    /// `None` while the call is being placed, or is on this node.
     route: Option<CallRoute>,
-    /// Until the other node answers, the call keeps its permit here: it may come back.
+    /// The call keeps its local permit until the other node confirms, in case it is rejected.
     unanswered: Option<(UnplacedCall, RemotePermit)>,
     /// A cancelled call is not placed again.
     cancelled: Option<EndReason>,
 }
 
-/// An attempt on this node, until it and all that it chained have ended.
+/// An attempt on this node, until it has finished and all its children have completed.
 struct HostedCall {
     live: Arc<LiveCall>,
     children: BTreeSet<CallId>,
     stage: HostedStage,
     stopped: Option<EndReason>,
-    /// Whether the calls above know that it waits for a lock.
+    /// Whether its ancestors have been notified that it waits for a lock.
     involved: bool,
 }
 
@@ -58,15 +78,16 @@ enum HostedStage {
     Finished,
 }
 
-/// The calls of a node. Its maps are ordered, so that simulated runs repeat.
+/// The calls of a node. The maps are ordered, so that simulations are deterministic.
 pub struct CallTree {
     me: NodeId,
     made: BTreeMap<CallId, Box<MadeCall>>,
     hosted: BTreeMap<AttemptId, HostedCall>,
-    /// Most calls end before their confirmation is due, and their result says enough.
+    /// Confirmations are delayed, because most calls finish first and their report replaces them.
     unconfirmed: Vec<(NodeId, AttemptId)>,
+    /// Attempts that their origin cancelled before they arrived.
     withdrawn: RecentCancels,
-    /// By root and term.
+    /// The highest fenced token of each root, stored as an attempt number.
     overtaken: RecentCancels,
     effects: Vec<TreeEffect>,
 }
@@ -76,17 +97,16 @@ fn attempts_of(call: CallId) -> RangeInclusive<AttemptId> {
 }
 
 fn duplicate() -> CallError {
-    CallError::new(Errno::Again, "this node has this call already")
+    CallError::new(Errno::Again, "the call is already running on this node")
 }
 
 impl CallTree {
-    /// A node without calls.
     pub fn new(me: NodeId) -> Self {
         let (made, hosted, unconfirmed, withdrawn, overtaken, effects) = Default::default();
         Self { me, made, hosted, unconfirmed, withdrawn, overtaken, effects }
     }
 
-    /// Takes an event, and returns what is to be done, in order.
+    /// Applies an event, and returns the effects to perform, in order.
     pub fn apply(&mut self, event: TreeEvent, now: Instant) -> Vec<TreeEffect> {
         match event {
             TreeEvent::Made(call, maker) => self.make(call, maker, now),
@@ -120,30 +140,31 @@ impl CallTree {
         std::mem::take(&mut self.effects)
     }
 
-    /// The calls that are queued or run here, or have ended while their children live.
+    /// The attempts that are queued or running here, or have finished but still have children.
     pub fn hosted(&self) -> impl ExactSizeIterator<Item = &Arc<LiveCall>> {
         self.hosted.values().map(|hosted| &hosted.live)
     }
 
-    /// The attempt of a call that is queued or runs here.
+    /// Returns the attempt of a call that is queued or running here.
     pub fn live(&self, call: CallId) -> Option<&Arc<LiveCall>> {
         let mut attempts = self.hosted.range(attempts_of(call)).map(|(_, hosted)| hosted);
         attempts.find(|hosted| hosted.stage != HostedStage::Finished).map(|hosted| &hosted.live)
     }
 
-    /// A call that was made here: its current attempt, and its node once one has taken it.
+    /// Returns the spec and current attempt of a call that originated here, and its node once it
+    /// can no longer be rejected.
     pub fn made(&self, call: CallId) -> Option<(&Arc<CallSpec>, Attempt, Option<NodeId>)> {
         let made = self.made.get(&call)?;
         let node = made.route.map_or(self.me, |route| route.node);
         Some((&made.spec, made.attempt, made.maker.refusal.is_none().then_some(node)))
     }
 
-    /// The routes of the calls at other nodes, and whether these have answered.
+    /// The routes of the calls on other nodes, each with whether that node has confirmed the call.
     pub fn routes(&self) -> impl Iterator<Item = (CallRoute, bool)> {
         self.made.values().filter_map(|made| Some((made.route?, made.unanswered.is_none())))
     }
 
-    /// Whether no call is here or awaited.
+    /// Whether no call is hosted or awaited here.
     pub fn is_empty(&self) -> bool {
         self.made.is_empty() && self.hosted.is_empty()
     }
@@ -170,10 +191,11 @@ impl CallTree {
         let stopped = self.hosted.remove(&id).and_then(|queued| queued.stopped);
         self.start_held_back(id.0);
         let Some(made) = self.current(id) else { return };
+        debug_assert!(made.route.is_none(), "an attempt was routed to two nodes at once");
         if let Some(reason) = made.cancelled.or(stopped) {
             return self.complete_unstarted(id, reason.error());
         }
-        // Without a permit it cannot come back to wait here.
+        // Without a permit the call cannot return to wait here, so it may queue on the other node.
         let send = TreeEffect::Send(route.node, call.spec.clone(), id.1, call.permit.is_none());
         made.route = Some(route);
         made.unanswered = Some((call, remote));
@@ -195,16 +217,18 @@ impl CallTree {
             Some(peer) => self.unconfirmed.push((peer.node, id)),
             None => drop(self.current(id).and_then(|made| made.maker.refusal.take())),
         }
-        // The caller has given up the attempts before this one.
+        // The origin has abandoned all earlier attempts.
         self.stop_attempts(id, EndReason::ParentLost);
         let stage = HostedStage::HeldBack;
         let children = BTreeSet::new();
-        self.hosted
-            .insert(id, HostedCall { live, children, stage, stopped: None, involved: false });
+        let hosted = HostedCall { live, children, stage, stopped: None, involved: false };
+        let replaced = self.hosted.insert(id, hosted);
+        debug_assert!(replaced.is_none(), "an attempt was admitted twice");
         self.start_held_back(id.0);
     }
 
-    /// Why an attempt must not begin here.
+    /// Returns the reason to reject an attempt: it was cancelled or fenced, or conflicts with
+    /// another.
     fn objection(&mut self, live: &LiveCall, now: Instant) -> Option<CallError> {
         let id = live.id();
         let cancelled = match live.caller {
@@ -221,7 +245,7 @@ impl CallTree {
         cancelled.map(EndReason::error).or_else(|| conflicts.then(duplicate))
     }
 
-    /// Starts the oldest attempt of a call that has not finished, unless it was started.
+    /// Starts the oldest unfinished attempt of a call, if it is held back.
     fn start_held_back(&mut self, call: CallId) {
         let mut attempts = self.hosted.range_mut(attempts_of(call)).map(|(_, hosted)| hosted);
         if let Some(next) = attempts.find(|hosted| hosted.stage != HostedStage::Finished)
@@ -230,11 +254,18 @@ impl CallTree {
             next.stage = HostedStage::Started;
             self.effects.push(TreeEffect::Start(next.live.clone()));
         }
+        let attempts = self.hosted.range(attempts_of(call));
+        debug_assert!(
+            attempts.filter(|(_, hosted)| hosted.stage == HostedStage::Started).count() <= 1,
+            "two attempts of a call overlap"
+        );
     }
 
     fn finish(&mut self, live: Arc<LiveCall>, end: Box<CallEnd>) {
         let id = live.id();
+        debug_assert!(end.attempt == live.attempt, "the outcome belongs to another attempt");
         let Some(hosted) = self.hosted.get_mut(&id) else { return };
+        debug_assert!(hosted.stage == HostedStage::Started, "only a started attempt can finish");
         hosted.stage = HostedStage::Finished;
         if hosted.children.is_empty() {
             self.hosted.remove(&id);
@@ -250,7 +281,7 @@ impl CallTree {
 
     fn refused(&mut self, node: NodeId, id: AttemptId, error: CallError) {
         let Some(made) = self.sent_to(node, id) else { return };
-        // The ranks of a job are placed together, so one alone is never placed again.
+        // The ranks of a job are placed together, so a single rank is never placed again.
         if made.cancelled.is_some() || made.spec.role.is_rank() {
             let error = made.cancelled.map_or(error, EndReason::error);
             return self.complete_unstarted(id, error);
@@ -264,7 +295,8 @@ impl CallTree {
         let id = (call, end.attempt);
         let Some(made) = self.sent_to(end.node, id) else { return };
         match &mut end.result {
-            // That node stops, or lost its session. To have waited there is not a try.
+            // The node is shutting down or lost its session. An attempt that only waited there does
+            // not use a retry.
             Err(error) if error.code == Errno::HostLost && end.never_began => {
                 self.refused(end.node, id, error.clone());
             }
@@ -280,9 +312,10 @@ impl CallTree {
         }
     }
 
-    /// An attempt was lost. The next one has another number, so that a late result is not taken.
+    /// Handles a lost attempt. A retry gets a higher number, so that a late result is ignored.
     fn retry_or_complete(&mut self, call: CallId, end: Box<CallEnd>) {
-        let Some(made) = self.made.get_mut(&call) else { return };
+        let made = self.made.get_mut(&call).expect("the lost call originated here");
+        debug_assert!(made.attempt == end.attempt, "only the current attempt can be lost");
         made.maker.refusal = None;
         let is_last = made.attempt.tries() >= made.spec.entry.options.retries;
         if is_last || made.cancelled.is_some() || made.spec.role.is_rank() {
@@ -301,12 +334,12 @@ impl CallTree {
         self.complete(id.0, CallEnd::unstarted(self.me, id.1, error).into());
     }
 
-    /// The only way out of `made`.
+    /// Delivers the outcome of the current attempt. This is the only way out of `originated`.
     fn complete(&mut self, call: CallId, end: Box<CallEnd>) {
         if self.current((call, end.attempt)).is_none() {
             return;
         }
-        let Some(made) = self.made.remove(&call) else { return };
+        let made = self.made.remove(&call).expect("the call has a current attempt");
         if let Some(id) = made.maker.parent.as_ref().map(|parent| parent.id())
             && let Some(parent) = self.hosted.get_mut(&id)
         {
@@ -318,7 +351,7 @@ impl CallTree {
         self.effects.push(TreeEffect::Complete(made.spec, made.maker, end));
     }
 
-    /// Tells the calls above this one, once, as far as they are here; then the next node.
+    /// Enables wait tracking for a call's ancestors, once. At a remote parent, its node continues.
     fn involve_above(&mut self, mut call: CallId) {
         loop {
             if let Some((_, hosted)) = self.hosted.range_mut(attempts_of(call)).next_back() {
@@ -345,15 +378,16 @@ impl CallTree {
         self.made.get_mut(&call).map(Box::as_mut).filter(|made| made.attempt == attempt)
     }
 
-    /// Only the node that has the current attempt is heard.
+    /// Returns the call only if `id` is its current attempt and is routed to `node`.
     fn sent_to(&mut self, node: NodeId, id: AttemptId) -> Option<&mut MadeCall> {
         self.current(id).filter(|made| made.route.is_some_and(|route| route.node == node))
     }
 }
 
 impl MadeCall {
-    /// The call is at no other node any more.
+    /// Clears the call's route, so that it can be placed again.
     fn take_back(&mut self) -> UnplacedCall {
+        debug_assert!(self.route.is_some(), "only a routed call can be taken back");
         self.route = None;
         let kept = self.unanswered.take().map(|(call, _)| (call.permit, call.refused_by));
         let (permit, refused_by) = kept.unwrap_or_default();

@@ -1,17 +1,16 @@
-//! Calls that were cancelled here before they arrived: a cancel may overtake a large input.
-//! Bounded in age and number. Pure; time is passed in.
+//! Remembers cancellations that arrived before their call, which happens when they overtake a large
+//! input. Bounded by age and count. Pure: the time is passed in.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use crate::id::{Attempt, CallId};
 
-/// How long a cancel is remembered: longer than an input may take to arrive.
+/// Longer than the fetch of an input may take.
 const AGE: Duration = Duration::from_secs(120);
-/// How many cancels are remembered.
 const MOST: usize = 10_000;
 
-/// The cancelled calls, by id.
+/// The highest cancelled attempt of each call.
 #[derive(Debug, Default)]
 pub struct RecentCancels {
     tries: HashMap<CallId, (Attempt, Instant)>,
@@ -19,7 +18,7 @@ pub struct RecentCancels {
 }
 
 impl RecentCancels {
-    /// Notes that this attempt of a call was cancelled, and all before it.
+    /// Records that this attempt and all earlier ones were cancelled.
     pub fn note(&mut self, call: CallId, attempt: Attempt, now: Instant) {
         let known = self.tries.get(&call).map_or(attempt, |(known, _)| *known);
         self.tries.insert(call, (attempt.max(known), now));

@@ -1,10 +1,9 @@
-//! An output is that of an execution of the very call, that ended so, and of the attempt that the
-//! record names.
+//! An output comes from an execution of the same call, with the same result, and of the attempt
+//! that the record names.
 
 use super::{AttemptRun, ObservedEnd};
 use crate::id::{Attempt, CallId};
 
-/// Looks the execution up that an output names.
 pub fn check(
     executions: &[AttemptRun],
     call: CallId,

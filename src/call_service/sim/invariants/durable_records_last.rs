@@ -1,4 +1,5 @@
-//! No node denies knowing a durable call, or shows it as running after a client has seen its end.
+//! No node denies knowing a durable call, or shows it as running after a client has seen its
+//! outcome.
 
 use super::AcceptedCall;
 use crate::errno::{CallError, Errno};

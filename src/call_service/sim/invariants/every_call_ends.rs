@@ -1,4 +1,5 @@
-//! Every request is answered and every accepted call ends, by its deadline and a bound.
+//! Every request gets a response and every acknowledged call completes, within a bound after its
+//! deadline.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -6,8 +7,8 @@ use std::time::{Duration, Instant};
 use super::{AttemptRun, OpenRequest};
 use crate::id::NodeId;
 
-/// How long after its deadline a request may be answered: the reservation of its record, the grace
-/// of a silent node, and a little for ticks and messages.
+/// How long after its deadline a response may arrive: the time to write the row, the grace for an
+/// unresponsive node, and a margin for ticks and messages.
 const BOUND: Duration = Duration::from_millis(6_500);
 
 /// No client waits for too long at a node that runs.

@@ -1,4 +1,4 @@
-//! What must hold, whatever happens. One file per property.
+//! The properties that must hold in every run, one per file.
 
 mod attempts_are_current;
 mod durable_records_last;
@@ -20,7 +20,7 @@ use crate::errno::{CallError, Errno};
 use crate::id::{Attempt, CallId, NodeId};
 use crate::wire::calls::CallRecord;
 
-/// How a call ended, as far as that is the same for everybody.
+/// The part of a call's outcome that all observers must agree on.
 pub type ObservedEnd = Result<u8, Errno>;
 
 /// One run of one attempt.
@@ -32,13 +32,13 @@ pub struct AttemptRun {
     pub home: NodeId,
     /// The node that sent it, if it was another one.
     pub sent_by: Option<NodeId>,
-    /// When that node or its root's home was killed.
+    /// When that node or the root's coordinator was killed.
     pub parent_lost: Option<Instant>,
     pub node: NodeId,
     pub term: u32,
     /// The session of its node when it began.
     pub session: u64,
-    /// That of its user; only one user has one.
+    /// Its user's quota. Only one user has one.
     pub quota: u32,
     pub retries: u32,
     pub deadline: Instant,
@@ -48,7 +48,7 @@ pub struct AttemptRun {
     pub killed: bool,
 }
 
-/// A root call that a client was told of.
+/// A root call whose id a client has received.
 #[derive(Debug, Clone)]
 pub struct AcceptedCall {
     pub program: GuestProgram,
@@ -56,13 +56,13 @@ pub struct AcceptedCall {
     pub home: NodeId,
     pub cancelled: Option<Instant>,
     pub seen: Option<(ObservedEnd, String)>,
-    /// Its home was killed or lost its session, so that others may give it up.
+    /// Its coordinator was killed or lost its session, so other nodes may declare the call lost.
     pub home_was_lost: bool,
-    /// Its record is durable: nobody may hear of another end.
+    /// No observer may ever see a different outcome of a durable call.
     pub reserved: bool,
 }
 
-/// A request of a client that is not answered.
+/// A client request that has no response yet.
 #[derive(Debug, Clone)]
 pub struct OpenRequest {
     pub node: NodeId,
@@ -70,7 +70,7 @@ pub struct OpenRequest {
     pub what: String,
 }
 
-/// What happened, and the first property that was broken.
+/// The history of a run, and the first violation.
 #[derive(Default)]
 pub struct CallInvariants {
     pub executions: Vec<AttemptRun>,
@@ -85,12 +85,11 @@ pub struct CallInvariants {
 }
 
 impl CallInvariants {
-    /// None was broken yet.
     pub fn new(fickle: bool) -> Self {
         Self { fickle, ..Self::default() }
     }
 
-    /// Notes that something is wrong; the first counts.
+    /// Records a violation. Only the first is reported.
     pub fn fail(&mut self, why: String) {
         self.broken.get_or_insert(why);
     }
@@ -101,12 +100,12 @@ impl CallInvariants {
         }
     }
 
-    /// Whether nothing has gone wrong for so long.
+    /// Whether no fault has occurred for `length`.
     pub fn calm_since(&self, now: Instant, length: Duration) -> bool {
         self.last_fault.is_none_or(|at| now.saturating_duration_since(at) > length)
     }
 
-    /// An instance begins; returns the number of its execution.
+    /// Records the start of an instance, and returns the number of its execution.
     pub fn begins(
         &mut self,
         execution: AttemptRun,
@@ -124,14 +123,13 @@ impl CallInvariants {
         self.executions.len() as u64 - 1
     }
 
-    /// It ended.
     pub fn ends(&mut self, number: u64, end: ObservedEnd) {
         if let Some(execution) = self.executions.get_mut(number as usize) {
             execution.ended = Some(end);
         }
     }
 
-    /// Somebody was told how a call ended.
+    /// Checks an outcome that a client has observed.
     pub fn seen(&mut self, call: CallId, end: ObservedEnd, by: String) {
         self.answers += 1;
         let quiet = self.last_fault.is_none() && !self.fickle;
@@ -159,7 +157,7 @@ impl CallInvariants {
         self.note(durable_records_last::check(call, before, found));
     }
 
-    /// Somebody was given an output, with what the record says of it.
+    /// Checks an output that a client has received against its record.
     pub fn output(
         &mut self,
         call: CallId,
@@ -171,7 +169,6 @@ impl CallInvariants {
         self.note(checked);
     }
 
-    /// A node was killed.
     pub fn killed(&mut self, node: NodeId, now: Instant) {
         let above = |e: &&mut AttemptRun| e.home == node || e.sent_by == Some(node);
         for execution in self.executions.iter_mut().filter(above) {
@@ -186,14 +183,14 @@ impl CallInvariants {
         }
     }
 
-    /// A node stood still: what waits there may take longer by that.
+    /// Extends the deadlines of the requests on a node that was paused.
     pub fn stood_still(&mut self, node: NodeId, length: Duration) {
         for open in self.open.values_mut().filter(|open| open.node == node) {
             open.due += length;
         }
     }
 
-    /// From time to time.
+    /// The periodic checks.
     pub fn check(&mut self, now: Instant, runs: impl Fn(NodeId) -> bool) -> Result<(), String> {
         let checked = every_call_ends::answered(&self.open, now, runs);
         self.note(checked);
@@ -202,7 +199,7 @@ impl CallInvariants {
         self.broken.clone().map_or(Ok(()), Err)
     }
 
-    /// At the end, when all is healed and all deadlines have passed.
+    /// The final checks, after all faults are healed and all deadlines have passed.
     pub fn settled(&self, nodes: &BTreeMap<NodeId, SimCallNode>) -> Result<(), String> {
         every_call_ends::settled(&self.open, &self.executions)?;
         nodes.values().try_for_each(nothing_leaks::check)

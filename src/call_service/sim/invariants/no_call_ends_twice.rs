@@ -1,10 +1,10 @@
-//! Whoever is told how a root call ended is told the same.
+//! All observers of a root call see the same outcome.
 
 use super::{AcceptedCall, ObservedEnd};
 use crate::errno::Errno;
 use crate::id::CallId;
 
-/// Compares with what was told before.
+/// Compares an outcome with the first one that was observed.
 pub fn check(
     call: CallId,
     accepted: &AcceptedCall,
@@ -12,8 +12,8 @@ pub fn check(
     by: &str,
 ) -> Result<(), String> {
     let Some((before, told)) = &accepted.seen else { return Ok(()) };
-    // Others give up what a lost home answered for; the home may have known better. Of accepted
-    // calls all are told the same.
+    // A non-durable call may be declared lost with its coordinator, which may have seen the real
+    // outcome. Durable calls have no such exception.
     let excused = accepted.home_was_lost && !accepted.reserved;
     let given_up = |end: &ObservedEnd| excused && *end == Err(Errno::HostLost);
     if before == end || given_up(before) || given_up(end) {

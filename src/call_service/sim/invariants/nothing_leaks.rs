@@ -1,8 +1,7 @@
-//! When no call lives, a node holds nothing for calls.
+//! A node without calls holds no resources for calls.
 
 use crate::call_service::sim::world::SimCallNode;
 
-/// Looks at a node's books.
 pub fn check(node: &SimCallNode) -> Result<(), String> {
     let calls = &node.service.calls;
     let counts = [

@@ -1,4 +1,5 @@
-//! A call ends with what its program returns, or with an error that something explains.
+//! A call completes with the result of its program, or with an error that a fault or limit
+//! explains.
 
 use super::{AcceptedCall, ObservedEnd};
 use crate::call_service::sim::guests::CHILD_FAILED;

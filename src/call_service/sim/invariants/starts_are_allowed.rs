@@ -1,9 +1,8 @@
-//! An attempt runs at most once, a call no more often than its function allows and never twice at
-//! once on a node, and only on a node that has a session, within its user's quota.
+//! An attempt runs at most once. A call runs no more often than its function allows, and never
+//! twice at once on a node. It starts only on a node with a session, and within its user's quota.
 
 use super::AttemptRun;
 
-/// Looks at an execution that begins.
 pub fn check(
     before: &[AttemptRun],
     execution: &AttemptRun,

@@ -1,9 +1,10 @@
-//! When an accepted call is tried again, nothing of the tries before runs on a node whose session
-//! lasts: only such a node could write under their locks.
+//! When a durable call starts under a new fencing token, nothing from earlier tokens runs on a node
+//! whose session is still live. Only such a node could write under their locks.
 
 use super::AttemptRun;
 
-/// Looks at an execution that begins; `lasts` says whether the session of another one does.
+/// Checks an execution that starts. `lasts` tells whether another execution's session is still
+/// live.
 pub fn check(
     before: &[AttemptRun],
     execution: &AttemptRun,
@@ -12,6 +13,8 @@ pub fn check(
     let earlier = before.iter().filter(|e| e.root == execution.root && e.term < execution.term);
     match earlier.filter(|e| e.ended.is_none() && !e.killed).find(|e| lasts(e)) {
         None => Ok(()),
-        Some(other) => Err(format!("{execution:?} begins beside an earlier term's {other:?}")),
+        Some(other) => {
+            Err(format!("{execution:?} starts while {other:?} runs under an earlier token"))
+        }
     }
 }

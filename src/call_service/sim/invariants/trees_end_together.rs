@@ -1,18 +1,17 @@
-//! Nothing of a tree runs on long after its deadline, or after its root was cancelled, the node of
-//! its root or its parent was lost, or it was tried again.
+//! No call runs on for long after its deadline, the cancellation of its root, the loss of its
+//! coordinator or its parent's node, or the start of a retry.
 
 use std::time::{Duration, Instant};
 
 use super::CallInvariants;
 
-/// How long a call may go on after its deadline: clocks tick, messages travel.
+/// How long a call may outlive its deadline, to allow for ticks and message latency.
 const LATE: Duration = Duration::from_millis(1_500);
-/// Without faults, how long after a cancel.
+/// How long a call may outlive a cancellation, without faults.
 const CANCEL: Duration = Duration::from_secs(1);
-/// Without faults for this long, nothing of them is left: silence, and the time to act on it.
+/// The time to detect a fault and react to it.
 const CALM: Duration = Duration::from_secs(5);
 
-/// Looks at all that runs.
 pub fn check(facts: &CallInvariants, now: Instant) -> Result<(), String> {
     if !facts.calm_since(now, CALM) {
         return Ok(());
