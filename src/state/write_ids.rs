@@ -1,6 +1,6 @@
-//! Numbers this node's writes. Each session counts the writes to a shard from 1, and reports which
-//! are settled. Each shard has its own numbers, so that a shard without an owner does not block
-//! writes to others.
+//! Numbers this node's writes, so that primaries can deduplicate retries. Each session counts its
+//! writes to a shard from 1, and reports which of them are settled. Each shard has its own
+//! sequence, so that a shard without a primary does not block writes to the others.
 
 use std::collections::BTreeSet;
 
@@ -11,11 +11,11 @@ use crate::wire::consensus::SessionId;
 use crate::wire::shards::{SHARDS, ShardId};
 use crate::wire::state::{WRITE_WINDOW, WriteId};
 
-/// Writes to one shard that are under way at most; others wait. Less than the window: a write that
-/// takes long leaves room for those behind it.
+/// The maximum number of writes in flight to one shard; others wait. It is smaller than the window,
+/// so that later writes can proceed past a slow one.
 const UNDER_WAY: u64 = WRITE_WINDOW / 2;
 
-/// The numbers of this node's writes. Cheap: one short lock for each write.
+/// Assigns numbers to this node's writes, at the cost of one short lock each.
 #[derive(Debug)]
 pub struct WriteNumbers {
     shards: Vec<Sequence>,
@@ -34,7 +34,7 @@ struct NumberCounts {
     open: BTreeSet<u64>,
 }
 
-/// A write that is under way; its number is settled when this is dropped.
+/// The number of a write in flight. Dropping it settles the number.
 #[derive(Debug)]
 pub struct WriteNumber<'a> {
     counting: &'a Mutex<NumberCounts>,
@@ -54,16 +54,22 @@ impl WriteNumbers {
         self.shards.get(usize::from(shard.0))
     }
 
-    /// Waits until fewer writes to the shard are under way; one more is until this is dropped.
+    /// Waits for a permit to have one more write to the shard in flight.
     pub async fn room(&self, shard: ShardId) -> Option<SemaphorePermit<'_>> {
         self.of(shard)?.room.acquire().await.ok()
     }
 
-    /// The next number of this session for a write to the shard; a new session starts from 1.
-    /// `None` while a much older write is under way, because owners would refuse the number.
+    /// Returns the session's next number for a write to the shard. A new session starts from 1.
+    /// Returns `None` if the session has been superseded, or while a much older write is in flight,
+    /// because primaries would reject the number.
     pub fn next(&self, shard: ShardId, session: SessionId) -> Option<WriteNumber<'_>> {
         let counting = &self.of(shard)?.counting;
         let mut now = counting.lock();
+        // A caller may have read its session just before it was replaced. Resetting the counter for
+        // it would reuse numbers, and primaries would mistake new writes for retries.
+        if now.session.is_some_and(|current| current.opened > session.opened) {
+            return None;
+        }
         if now.session != Some(session) {
             *now = NumberCounts { session: Some(session), ..NumberCounts::default() };
         }
@@ -79,7 +85,6 @@ impl WriteNumbers {
 }
 
 impl WriteNumber<'_> {
-    /// The write's name.
     pub fn id(&self) -> WriteId {
         self.id
     }
@@ -125,13 +130,20 @@ mod tests {
     }
 
     #[test]
+    fn a_superseded_session_does_not_reset_the_numbers() {
+        let numbers = WriteNumbers::default();
+        let next = |opened| numbers.next(SHARD, session(opened)).map(|number| number.id().number);
+        assert_eq!([next(7), next(9), next(7), next(9)], [Some(1), Some(1), None, Some(2)]);
+    }
+
+    #[test]
     fn a_write_that_waits_for_an_owner_leaves_numbers_that_owners_take() {
         let numbers = WriteNumbers::default();
         let owner = WriterSessions::default();
         let waits = numbers.next(SHARD, session(7)).unwrap();
         for _ in 0..3 * WRITE_WINDOW {
             let number =
-                numbers.next(ShardId(4), session(7)).expect("another shard waits for nothing");
+                numbers.next(ShardId(4), session(7)).expect("another shard should not be blocked");
             assert_eq!(owner.find(&number.id()), WriteStatus::New);
         }
         let same = || numbers.next(SHARD, session(7));
@@ -139,7 +151,7 @@ mod tests {
             let Some(number) = same() else { break };
             assert_eq!(owner.find(&number.id()), WriteStatus::New);
         }
-        assert!(same().is_none(), "owners would refuse it");
+        assert!(same().is_none(), "primaries would reject the number");
         drop(waits);
         assert_eq!(owner.find(&same().unwrap().id()), WriteStatus::New);
     }
