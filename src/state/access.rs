@@ -12,80 +12,78 @@ use crate::errno::Errno;
 use crate::id::{CallId, Name};
 use crate::memfd::Memfd;
 
-/// Gives calls their view of the state.
+/// Creates each call's view of the state.
 pub trait StateSpace: Send + Sync {
-    /// The view of one call, made when it first uses state. Dropping it, after all windows of the
-    /// call were un-mapped, releases the locks that it holds on this node.
+    /// Opens a call's view when the call first uses state. Dropping the view releases the call's
+    /// local locks. All of the call's windows must be unmapped first.
     fn open(&self, call: CallId, user: &Name) -> Arc<dyn StateHost>;
 }
 
-/// Some bytes of a value.
+/// A byte range of a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ValuePart {
-    /// From here.
     pub off: u64,
-    /// So many.
     pub len: u64,
 }
 
 impl ValuePart {
-    /// Its end; `FAASM_EINVAL` when that is no number.
+    /// Returns the end offset, or `FAASM_EINVAL` if it overflows.
     pub fn end(self) -> Result<u64, Errno> {
         self.off.checked_add(self.len).ok_or(Errno::Inval)
     }
 }
 
-/// What to do where a value is missing.
+/// What to do if a value does not exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MissingValue {
-    /// `FAASM_ENOENT`.
+    /// Fail with `FAASM_ENOENT`.
     Fail,
-    /// Make it, zeros of this length, everywhere.
+    /// Create it in the global tier, as this many zero bytes.
     Create(u64),
-    /// Begin it here, zeros of this length; its first push makes it.
+    /// Create it only in the cache, as this many zero bytes. Its first push creates it globally.
     Begin(u64),
 }
 
-/// What to fetch of a value.
+/// The part of a value that a pull fetches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FetchRequest {
-    /// All of what is here; without a copy all.
+    /// All cached chunks, or the whole value if it is not cached.
     All,
-    /// The same, but for bytes flagged as written here.
+    /// Like `All`, but bytes that are flagged as dirty are preserved.
     Unflagged,
-    /// A part, which is here afterwards.
+    /// A range, which is cached afterwards.
     Part(ValuePart),
 }
 
 /// What a push sends.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PushContent {
-    /// All chunks that changed here.
+    /// All chunks that were modified on this node.
     Chunks,
-    /// Just these bytes.
+    /// Exactly these bytes.
     Part(ValuePart),
-    /// The bytes that were flagged as written, and no others.
+    /// Exactly the bytes that are flagged as dirty.
     Flagged,
-    /// The bytes that are not zero in the value of this name.
+    /// The bytes at the offsets where the value with this key is non-zero.
     Masked(String),
 }
 
-/// Which instances a lock is among.
+/// The instances that a lock applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum LockReach {
-    /// Those of this node.
+    /// A local lock, for the instances on this node.
     Node,
-    /// All.
+    /// A global lock, for the instances on all nodes.
     Cluster,
 }
 
 pub use crate::wire::locks::LockMode;
 
-/// The state, for one call. Keys are checked here. Dropping a returned future gives up what it
-/// waits for.
+/// One call's view of the state. The implementation validates keys. Dropping a returned future
+/// cancels its wait.
 pub trait StateHost: Send + Sync {
-    /// The copy of a value here. It is begun where there is none; [`ValueCopy::fill`] brings bytes,
-    /// but those of `hint` come at once where that saves a round.
+    /// Returns the cached value, and adds it to the cache if necessary. [`CachedValueHandle::fill`]
+    /// fetches its bytes, but those in `hint` are fetched immediately if that saves a round trip.
     fn value<'a>(
         &'a self,
         key: &'a str,
@@ -93,38 +91,38 @@ pub trait StateHost: Send + Sync {
         hint: Option<ValuePart>,
     ) -> BoxFuture<'a, Result<Arc<dyn ValueCopy>, Errno>>;
 
-    /// Copies that this call has asked for are still theirs, and no lock makes a difference.
+    /// Whether the call neither holds nor has lost a global lock. If so, it can reuse the values
+    /// that it has opened without checking its locks.
     fn is_plain(&self) -> bool;
 
-    /// Prepares to write all of a value, with this length, or a part of what there is.
+    /// Prepares to write the whole value or a range of it.
     fn begin_write<'a>(
         &'a self,
         key: &'a str,
         what: UpcomingWrite,
     ) -> BoxFuture<'a, Result<Box<dyn CopyWriter>, Errno>>;
 
-    /// Flags bytes as written through a pointer. Fails where no copy is here.
+    /// Flags bytes that were written through a pointer as dirty. Fails if the value is not cached.
     fn flag(&self, key: &str, part: Option<ValuePart>) -> Result<(), Errno>;
 
-    /// Makes it, zeros of this length.
+    /// Creates a value of `len` zero bytes.
     fn create<'a>(&'a self, key: &'a str, len: u64) -> BoxFuture<'a, Result<(), Errno>>;
 
-    /// Its length: of the copy here, else of the value.
+    /// Returns the length of the cached value, or of the global value if it is not cached.
     fn size<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<u64, Errno>>;
 
-    /// Removes it.
     fn delete<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), Errno>>;
 
-    /// Sends what was written here.
+    /// Sends local modifications to the primary.
     fn push<'a>(&'a self, key: &'a str, what: PushContent) -> BoxFuture<'a, Result<(), Errno>>;
 
-    /// Makes the copy here equal to the value.
+    /// Updates the cached value from the primary.
     fn pull<'a>(&'a self, key: &'a str, what: FetchRequest) -> BoxFuture<'a, Result<(), Errno>>;
 
     /// Appends one element.
     fn append<'a>(&'a self, key: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), Errno>>;
 
-    /// The first `elements` appended, at most `most` bytes of them.
+    /// Reads the first `elements` appended elements, up to `max_bytes` in total.
     fn appended<'a>(
         &'a self,
         key: &'a str,
@@ -132,10 +130,10 @@ pub trait StateHost: Send + Sync {
         most: u64,
     ) -> BoxFuture<'a, Result<Vec<Bytes>, Errno>>;
 
-    /// Forgets what was appended.
+    /// Removes all appended elements.
     fn clear_appended<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), Errno>>;
 
-    /// Takes a lock; `None` waits as long as the call lives.
+    /// Acquires a lock. Without a `timeout`, it waits for as long as the call runs.
     fn lock<'a>(
         &'a self,
         key: &'a str,
@@ -144,59 +142,59 @@ pub trait StateHost: Send + Sync {
         limit: Option<Duration>,
     ) -> BoxFuture<'a, Result<(), Errno>>;
 
-    /// Takes a lock of this node if that needs no waiting; `None` when it does.
+    /// Acquires a local lock without waiting. Returns `None` if it would have to wait.
     fn try_lock(&self, key: &str, mode: LockMode) -> Option<Result<(), Errno>>;
 
-    /// Releases a lock of the cluster.
     fn unlock<'a>(&'a self, key: &'a str, mode: LockMode) -> BoxFuture<'a, Result<(), Errno>>;
 
-    /// Releases a lock of this node.
     fn unlock_here(&self, key: &str, mode: LockMode) -> Result<(), Errno>;
 
-    /// The call begins to wait for the end of a child, or has waited (`None`).
+    /// Records which child the call is awaiting, for deadlock detection. `None` ends the wait.
     fn awaits(&self, child: Option<CallId>);
 }
 
-/// What is about to be written.
+/// The part of a value that is about to be written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UpcomingWrite {
-    /// All: the value has this length from then on, and begins here if there is none.
+    /// The whole value, which gets this length. A missing value is created in the cache.
     All(u64),
-    /// These bytes of a value; of one begun with this length, where it is missing.
+    /// A range of the value, and what to do if the value does not exist.
     Part(ValuePart, MissingValue),
 }
 
-/// A copy of a value on this node, as one call uses it.
+/// One call's handle to a cached value.
 pub trait ValueCopy: Send + Sync {
-    /// The value's length here, in bytes.
+    /// The cached length, in bytes.
     fn size(&self) -> u64;
 
-    /// Whether this is still the copy of the value, and may be read as it is.
+    /// Whether the bytes may be read as they are: the value is not known to be deleted, and has no
+    /// writes that must be discarded.
     fn is_current(&self) -> bool;
 
-    /// Changes whenever bytes that were here are no more.
+    /// Changes whenever cached bytes are dropped, for example by eviction.
     fn epoch(&self) -> u64;
 
-    /// Where its bytes are: one file for all who map it, from its first byte on. The bytes past
-    /// the value's end are nobody's.
+    /// The file that holds the value from offset 0, shared by all instances that map it. Bytes past
+    /// the end of the value are unspecified.
     fn file(&self) -> &Arc<Memfd>;
 
-    /// Brings the bytes of a part that are not here; with `pull`, also what changed.
+    /// Fetches the bytes of a range that are not cached. With `pull`, it also fetches those that
+    /// have changed.
     fn fill(&self, part: ValuePart, pull: bool) -> BoxFuture<'_, Result<(), Errno>>;
 
-    /// Copies bytes out: those that are here, within the size.
+    /// Reads bytes, which must be cached and within the value's length.
     fn read(&self, off: u64, into: &mut [u8]) -> Result<(), Errno>;
 
-    /// Notes that a window, in whole wasm pages, is to be mapped; it counts as mapped until what
-    /// is returned is dropped. `FAASM_EQUOTA` or `FAASM_ENOMEM` past a budget.
+    /// Registers a window of whole wasm pages as mapped until the returned guard is dropped. Fails
+    /// with `FAASM_EQUOTA` or `FAASM_ENOMEM` if a memory budget is exceeded.
     fn map(&self, window: ValuePart) -> BoxFuture<'_, Result<Box<dyn Any + Send + Sync>, Errno>>;
 }
 
-/// Writes a copy, piece by piece; nobody else synchronises it meanwhile. What was not written when
-/// it is dropped stays as it was.
+/// Writes to a cached value, and blocks pushes and pulls of it in the meantime. If the writer is
+/// dropped early, the bytes that it has not written keep their contents.
 pub trait CopyWriter: Send {
-    /// Writes bytes that are within what was announced.
+    /// Writes bytes, which must be within the range given to [`StateHost::begin_write`].
     fn write(&mut self, off: u64, bytes: &[u8]) -> Result<(), Errno>;
-    /// All is written.
+    /// Completes the write.
     fn finish(self: Box<Self>);
 }

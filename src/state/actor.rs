@@ -1,10 +1,13 @@
-//! The supervisor of the thread that drives this node's copies of shards.
+//! Supervises the thread that drives this node's shard replicas.
 //!
-//! | the driver | then |
+//! | Driver | Supervisor |
 //! |---|---|
-//! | ended because the node stops | the supervisor ends |
-//! | panicked | it is started again from what is on disk, at most [`MAX_RESTARTS`] times; who asks meanwhile waits in its inbox |
-//! | cannot be started again, or its log failed before | it stays down: who asks is refused with that reason, and the node ends |
+//! | Exits because the node is stopping | Stops |
+//! | Panics | Restarts it from disk, at most [`MAX_RESTARTS`] times |
+//! | Cannot be restarted, or its log has failed | Records the reason and stops |
+//!
+//! During a restart, requests wait in the inbox. After a permanent failure, they are rejected with
+//! the recorded reason, and the node shuts down.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -22,63 +25,51 @@ use crate::consensus::Consensus;
 use crate::id::{Incarnation, NodeId};
 use crate::net::Net;
 
-/// Most restarts of a driver that panicked. More would not help: it would panic again.
+/// A driver that has panicked more often than this would most likely panic again.
 pub const MAX_RESTARTS: DriverLife = 3;
-/// Pause before a restart.
 const RESTART_PAUSE: Duration = Duration::from_millis(500);
-/// Longest wait for those who still use the files of a driver that panicked.
+/// How long to wait for background work to release the store of a driver that panicked.
 const RELEASE: Duration = Duration::from_secs(30);
-/// How long one read barrier of Raft may take before it is tried again.
+/// The timeout of one Raft read barrier, after which it is retried.
 const BARRIER: Duration = Duration::from_secs(5);
-/// Pause between checks.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// What a driver is made of; kept to make another one when it panics.
+/// Everything needed to create a driver. The supervisor keeps it for restarts.
 #[derive(Clone)]
 pub struct DriverParts {
-    /// This node.
     pub me: NodeId,
-    /// Which of its lives.
     pub start: Incarnation,
-    /// Where its copies are.
     pub store: StoreOptions,
-    /// The other nodes.
     pub net: Net,
-    /// The table of shards, sessions, locks.
+    /// Provides the shard table, sessions and locks.
     pub consensus: Consensus,
-    /// For what takes time.
+    /// Runs background tasks and blocking work.
     pub runtime: tokio::runtime::Handle,
-    /// What the handles share with it.
     pub shared: Arc<DriverShared>,
-    /// Most bytes that a user may have.
+    /// The quota of each user, in bytes.
     pub user_bytes: u64,
-    /// Users who write here.
+    /// Users who have recently written to this node's shards.
     pub writers: QuotaUsers,
-    /// Its inbox, which closes when these parts are dropped.
+    /// Closes when the last clone of this setup is dropped.
     pub inbox: Arc<Mutex<Receiver<ShardInput>>>,
-    /// Which driver of this process it is, from 0.
+    /// The number of restarts so far.
     pub life: DriverLife,
 }
 
-/// What the supervisor hears.
 pub enum ShardSupervisorEvent {
-    /// The driver ended.
     Ended(DriverEnd),
-    /// The pause before a restart is over.
+    /// The restart delay has elapsed.
     Restart,
 }
 
-/// How a driver ended.
 pub enum DriverEnd {
-    /// The node stops.
+    /// The node is stopping.
     Stopped,
-    /// It cannot go on.
+    /// The store failed, so a restart cannot succeed.
     Fatal(StoreError),
-    /// It panicked, with this message.
     Panicked(String),
 }
 
-/// The supervisor.
 pub struct ShardSupervisor;
 
 impl Actor for ShardSupervisor {
@@ -102,9 +93,9 @@ impl Actor for ShardSupervisor {
         parts: &mut DriverParts,
     ) -> Result<(), ActorProcessingErr> {
         let shared = &parts.shared;
-        // The supervisor ends, and drops the parts with the inbox: so nobody waits in it for ever.
+        // Stopping the supervisor drops the inbox, so that no request waits in it forever.
         let give_up = |why: &str| {
-            tracing::error!(error = why, "the owner of state shards stays down");
+            tracing::error!(error = why, "the shard driver has failed and will not be restarted");
             shared.give_up(why);
             myself.stop(None);
         };
@@ -113,16 +104,16 @@ impl Actor for ShardSupervisor {
             _ if shared.stopped() => myself.stop(None),
             ShardSupervisorEvent::Ended(DriverEnd::Fatal(error)) => give_up(&error.to_string()),
             ShardSupervisorEvent::Ended(DriverEnd::Panicked(why)) if parts.life >= MAX_RESTARTS => {
-                give_up(&format!("it failed {} times: {why}", MAX_RESTARTS + 1));
+                give_up(&format!("the shard driver panicked {} times: {why}", MAX_RESTARTS + 1));
             }
             ShardSupervisorEvent::Ended(DriverEnd::Panicked(why)) => {
-                tracing::error!(error = %why, "the owner of state shards panicked; starting it again");
+                tracing::error!(error = %why, "the shard driver panicked; restarting it");
                 parts.life += 1;
                 myself.send_after(RESTART_PAUSE, || ShardSupervisorEvent::Restart);
             }
             ShardSupervisorEvent::Restart => {
                 if let Err(error) = start(&myself, parts.clone(), None) {
-                    give_up(&format!("its thread cannot be started: {error}"));
+                    give_up(&format!("failed to restart the shard driver thread: {error}"));
                 }
             }
         }
@@ -138,13 +129,13 @@ fn start(
     let supervisor = supervisor.clone();
     std::thread::Builder::new().name("shards".into()).spawn(move || {
         let end = run(parts, store.map(Arc::new));
-        // When the supervisor has gone, nobody waits for the driver.
+        // Sending fails only if the supervisor has already stopped.
         let _ = supervisor.send_message(ShardSupervisorEvent::Ended(end));
     })?;
     Ok(())
 }
 
-/// One driver from its start to its end; its files are closed then.
+/// Runs one driver until it exits, and closes its store.
 fn run(parts: DriverParts, mut store: Option<Arc<ShardStore>>) -> DriverEnd {
     let (shared, runtime) = (parts.shared.clone(), parts.runtime.clone());
     let ran = catch_unwind(AssertUnwindSafe(|| {
@@ -175,19 +166,20 @@ fn run(parts: DriverParts, mut store: Option<Arc<ShardStore>>) -> DriverEnd {
     }
 }
 
-/// Closes the files of a driver that panicked once the reads and checkpoints that it began have
-/// ended: before that the next driver could not open them. Returns an error if the disk failed
-/// them.
+/// Closes the store of a driver that panicked, once the reads and checkpoints that it started have
+/// finished. The next driver cannot open the store before that. Fails if the log has failed.
 async fn release(mut store: Arc<ShardStore>) -> Result<(), StoreError> {
     let until = Instant::now() + RELEASE;
     loop {
         store = match Arc::try_unwrap(store) {
             Ok(store) if store.has_failed() => {
-                return Err(StoreError::Log("it failed before its owner did".into()));
+                return Err(StoreError::Log(
+                    "a write failed before the shard driver panicked".into(),
+                ));
             }
             Ok(_) => return Ok(()),
             Err(_) if Instant::now() >= until => {
-                return Err(StoreError::Log("its files are in use for too long".into()));
+                return Err(StoreError::Log("timed out waiting for its files to be closed".into()));
             }
             Err(store) => store,
         };
@@ -196,7 +188,7 @@ async fn release(mut store: Arc<ShardStore>) -> Result<(), StoreError> {
 }
 
 impl DriverParts {
-    /// Waits until this node has applied all changes of shards that the previous driver may have
+    /// Waits until this node has applied every shard change that the previous driver may have
     /// proposed, or until the node stops.
     async fn hear_what_was_agreed(&self) {
         let barrier = || self.consensus.read_barrier(Instant::now() + BARRIER);

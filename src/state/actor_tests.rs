@@ -16,9 +16,9 @@ use crate::wire::members::MemberCommand;
 use crate::wire::shards::StateKey;
 use crate::wire::state::{CHUNK, ListValues, ValueOp, WriteOp};
 
-/// Longer than any wait that ends well.
+/// Longer than any successful wait.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Bytes of a write that an owner does not send back to its writer.
+/// Large enough that the primary does not send the payload back to its writer.
 const LONG: usize = 32 << 10;
 
 /// A node without functions and a gateway.
@@ -120,7 +120,7 @@ impl TestNode {
     }
 
     fn panic(&self) {
-        assert!(self.state.owners().try_tell(|| ShardInput::Panic));
+        assert!(self.state.own_shards().try_tell(|| ShardInput::Panic));
     }
 
     async fn append(&self, key: &str, what: &[u8], time: Duration) -> Result<(), StateError> {
@@ -160,16 +160,16 @@ async fn an_owner_that_panics_serves_again_with_all_it_acknowledged_but_not_for_
     }
     node.panic();
     let error = node.append("log", b"x", Duration::from_secs(3)).await.unwrap_err();
-    assert!(error.to_string().contains("it failed 4 times: as a bug would"), "{error}");
+    assert!(error.to_string().contains("panicked 4 times: injected panic"), "{error}");
     let why = node.state.failure().unwrap();
-    assert!(why.starts_with("it failed 4 times"), "{why}");
+    assert!(why.starts_with("the shard driver panicked 4 times"), "{why}");
     let list = ListValues { user: String::new(), prefix: String::new(), after: None, most: 1 };
     let (values, shards) = node.state.list(list, Instant::now() + PATIENCE).await;
-    assert_eq!((values.len(), shards), (0, 0), "nobody waits for a driver that is no more");
+    assert_eq!((values.len(), shards), (0, 0), "a listing should not wait for a failed driver");
     nodes.stop().await;
 }
 
-/// Appends to one value of each writer until told to stop; returns what was acknowledged.
+/// Appends to a value until `until`, and returns the acknowledged bytes.
 async fn write(node: usize, nodes: Arc<TestNodes>, key: String, until: Instant) -> Bytes {
     let mut acknowledged = BytesMut::new();
     for number in 0_u64.. {
@@ -203,7 +203,7 @@ async fn copies_of_a_node_whose_owner_panics_go_on_with_those_of_the_others() {
         let acknowledged = written.await.unwrap();
         assert!(!acknowledged.is_empty());
         let found = nodes.all[0].appended(&key).await;
-        assert_eq!(found, acknowledged, "{key}: every one once, in order");
+        assert_eq!(found, acknowledged, "{key}: each append should appear once, in order");
     }
     assert!(nodes.all.iter().all(|node| node.state.failure().is_none()));
     Arc::into_inner(nodes).unwrap().stop().await;
@@ -225,17 +225,17 @@ async fn all_copies_hold_the_same_after_long_writes_of_which_some_were_given_up_
     let (kept, given_up): (Vec<u8>, Vec<u8>) =
         all.iter().step_by(LONG).partition(|it| *it % 2 == 0);
     assert_eq!(kept, acknowledged);
-    assert!(given_up.len() > 2, "of those given up, only {given_up:?} arrived");
+    assert!(given_up.len() > 2, "only these cancelled writes arrived: {given_up:?}");
     let (key, until) = (to("log", PATIENCE).key, Instant::now() + PATIENCE);
     for node in &nodes.all {
-        let store = node.state.owners().store().unwrap();
+        let store = node.state.own_shards().store().unwrap();
         let mut bytes = vec![0; all.len()];
         let mut read = || {
             let (version, _) = store.stored_version(&key).filter(|it| it.1 == all.len() as u64)?;
             store.read_stored((&key, version), 0..all.len() as u64 / CHUNK, &mut bytes)
         };
         while read().is_none() {
-            assert!(Instant::now() < until, "a copy stays behind");
+            assert!(Instant::now() < until, "a replica did not catch up");
             tokio::time::sleep(LOOK).await;
         }
         assert!(bytes == all);

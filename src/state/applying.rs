@@ -1,5 +1,5 @@
-//! Applies committed records a little at a time, so that a large push delays neither other shards,
-//! which share the thread, nor other values of its own shard.
+//! Applies committed records in short turns, so that a large push delays neither the other shards
+//! on the driver thread nor the other values of its own shard.
 
 use std::collections::VecDeque;
 use std::time::Instant;
@@ -9,18 +9,18 @@ use super::replica::{ReplicaEffect, WriteResult};
 use super::store::ApplyTurn;
 use crate::wire::shards::ShardId;
 
-/// What a copy still has to apply.
+/// The committed records that a replica has yet to apply, and the effects that wait for them.
 #[derive(Default)]
 pub struct PendingApplies {
-    /// Up to this record.
+    /// The last record to apply.
     through: u64,
-    /// Records up to this one are applied.
+    /// Records up to this one are applied, except for `partial`.
     reached: u64,
-    /// Except this one, of which a part is applied.
+    /// A record that is only partly applied.
     part: Option<u64>,
-    /// Writes to be answered when they are applied.
+    /// Write completions that wait for their own record.
     settles: Vec<ReplicaEffect>,
-    /// Effects that must wait until all records up to a number are applied, in order.
+    /// Effects that wait for all records up to a sequence number, in order.
     then: VecDeque<(u64, ReplicaEffect)>,
 }
 
@@ -30,13 +30,13 @@ impl PendingApplies {
     }
 
     fn has_all(&self, through: u64) -> bool {
-        // An export must not contain a record that is applied in part.
+        // An export must not contain a partly applied record.
         through <= self.reached && self.part.is_none()
     }
 }
 
 impl ShardDriver {
-    /// Keeps an effect that must wait for what is being applied; otherwise returns it.
+    /// Defers an effect that depends on records that are not applied yet. Returns any other effect.
     pub(super) fn hold_back(
         &mut self,
         shard: ShardId,
@@ -59,7 +59,7 @@ impl ShardDriver {
         None
     }
 
-    /// Applies records up to this one. What does not fit into one turn is applied later.
+    /// Applies the records up to `through`. Work that does not fit into one turn is done later.
     pub(super) fn apply(&mut self, shard: ShardId, through: u64, now: Instant) {
         if let Some(applying) = self.applying.get_mut(&shard) {
             applying.through = applying.through.max(through);
@@ -69,12 +69,12 @@ impl ShardDriver {
         if self.table.get(shard).is_none_or(|entry| entry.owner == self.me) {
             return self.apply_turn(shard, applying, now);
         }
-        // Its owner waits for the acknowledgement, and nobody for this.
+        // A follower acknowledges first: the primary waits for that, but not for the apply.
         self.applying.insert(shard, applying);
         self.apply_after_acks.push(shard);
     }
 
-    /// Gives the copies that follow their first turn. Returns whether there were any.
+    /// Gives follower replicas their first turn. Returns whether there were any.
     pub(super) fn apply_followed(&mut self, now: Instant) -> bool {
         let shards = std::mem::take(&mut self.apply_after_acks);
         for shard in &shards {
@@ -85,7 +85,7 @@ impl ShardDriver {
         !shards.is_empty()
     }
 
-    /// Continues with the next of the copies that have something to apply.
+    /// Gives a turn to the next replica with pending records, in round-robin order.
     pub(super) fn go_on(&mut self, now: Instant) {
         let next = self.applying.range(self.apply_next..).next();
         let next = next.or_else(|| self.applying.iter().next()).map(|(shard, _)| *shard);
@@ -139,8 +139,8 @@ impl ShardDriver {
         }
     }
 
-    /// The copy starts again or was removed, so nothing more is applied. Callers that wait are told
-    /// to ask again.
+    /// Stops applying because the replica is being reopened or removed. Waiting callers are told to
+    /// retry.
     pub(super) fn give_up_applying(&mut self, shard: ShardId, now: Instant) {
         self.renewal.forget(shard);
         let applying = self.applying.remove(&shard);

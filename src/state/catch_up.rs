@@ -1,4 +1,4 @@
-//! Whether a node that came back has caught up, so that the next one may be restarted.
+//! Determines whether a restarted node has caught up, so that a rolling restart can proceed.
 
 use std::time::{Duration, Instant};
 
@@ -8,15 +8,15 @@ use crate::clock;
 use crate::consensus::Consensus;
 use crate::wire::shards::ShardEntry;
 
-/// How long a node waits for its copies of the state before it counts as ready without them.
+/// How long a node waits for its replicas to catch up before it reports ready anyway.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// This node's session, and when it was first seen.
+/// Tracks this node's current session and when it was first seen.
 #[derive(Default)]
 pub struct CatchUpWatch(Mutex<Option<(u64, Instant)>>);
 
 impl CatchUpWatch {
-    /// Whether the copies here have all that others wrote, or had their time to get it.
+    /// Whether all replicas on this node are in sync, or the timeout has elapsed.
     pub fn is_done(&self, consensus: &Consensus) -> bool {
         let Some(session) = consensus.own_session() else { return false };
         let mut seen = self.0.lock();

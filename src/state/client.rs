@@ -1,5 +1,5 @@
-//! The client of the global tier: finds the owner of a key, repeats requests without an answer, and
-//! numbers writes so that a repeated one is done once.
+//! The client of the global tier. It routes each operation to the primary of the key's shard,
+//! retries until the deadline, and numbers writes so that retries are idempotent.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -22,14 +22,14 @@ use crate::wire::state::{
     WriteOp, WriteOutcome,
 };
 
-/// Pause before an operation is tried again, unless the table of shards changes earlier.
+/// The delay before a retry, unless the shard table changes first.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Longest wait for one answer. Then the same or another owner is asked.
+/// The timeout of one attempt. The next attempt goes to whichever node is the primary then.
 const ONE_TRY: Duration = Duration::from_secs(5);
-/// Longest time that an owner is given for one request.
+/// The most time that a primary is given for one request.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
-/// Sends operations to the owners of shards. One for each node.
+/// Sends operations to the primaries of shards. Each node has one client.
 pub struct StateClient {
     me: NodeId,
     net: Net,
@@ -38,24 +38,22 @@ pub struct StateClient {
     numbers: WriteNumbers,
 }
 
-/// The result of one attempt.
 enum WriteAttempt {
     Done(OwnerAnswer, ReplyBody),
-    /// It was not done, for this reason.
+    /// The operation was not performed.
     Again(String),
-    /// An owner was asked, and may have done it or may still do it.
+    /// The primary may have performed the operation, or may still do so.
     Unsure(String),
-    /// The same, and a repeat will not tell more.
+    /// Like `Indeterminate`, but a retry cannot help because the writer's session has expired.
     Over(String),
 }
 
 impl StateClient {
-    /// A client that reaches the other nodes, and the shards that this node owns.
     pub fn new(me: NodeId, net: Net, consensus: Consensus, owners: OwnedShards) -> Self {
         Self { me, net, consensus, owners, numbers: WriteNumbers::default() }
     }
 
-    /// Repeats a request until there is an answer, or until the deadline.
+    /// Retries a request until a complete reply arrives or the deadline passes.
     pub(super) async fn ask(
         &self,
         to: &Destination,
@@ -65,21 +63,21 @@ impl StateClient {
         loop {
             let (answer, bytes) = self.ask_for_head(to, &op, &body).await?;
             let until = to.deadline.min(Instant::now() + ONE_TRY);
-            // Only reads are answered with bytes, and may be repeated.
+            // Only reads have a reply body, and they are safe to retry.
             if let Ok(Some(bytes)) = timeout_at(until.into(), bytes.whole()).await {
                 return Ok((answer, bytes));
             }
         }
     }
 
-    /// The same until an answer begins.
+    /// Like [`Self::request`], but returns as soon as the head of the reply arrives.
     async fn ask_for_head(
         &self,
         to: &Destination,
         op: &ValueOp,
         body: &Bytes,
     ) -> Result<(OwnerAnswer, ReplyBody), StateError> {
-        let (mut why, mut unsure) = (String::from("no owner was found"), false);
+        let (mut why, mut unsure) = (String::from("no primary was found"), false);
         loop {
             let now = Instant::now();
             if now >= to.deadline {
@@ -96,10 +94,12 @@ impl StateClient {
                 wait_ms: u32::try_from(left.as_millis()).unwrap_or(u32::MAX),
             };
             match self.try_once(to.key.shard(), ask, body.clone(), to.deadline).await {
-                // This comes from an owner that has stopped serving and does not know the result of
-                // an earlier attempt.
+                // A primary that has stopped serving does not know the outcome of an earlier
+                // attempt.
                 WriteAttempt::Done(OwnerAnswer::Refused(OpRefusal::NoSpace), _) if unsure => {
-                    return Err(StateError::Unsure("the disks of its copies are full".into()));
+                    return Err(StateError::Unsure(
+                        "the disks of the shard's replicas are full".into(),
+                    ));
                 }
                 WriteAttempt::Done(OwnerAnswer::Refused(refusal), _) => {
                     return Err(StateError::Refused(refusal));
@@ -113,7 +113,7 @@ impl StateClient {
                 WriteAttempt::Over(reason) => return Err(StateError::Unsure(reason)),
             }
             let pause = (Instant::now() + PAUSE).min(to.deadline);
-            // A new table may name another owner; otherwise this pauses.
+            // Retry early if the table changes, because it may name another primary.
             let mut table = self.consensus.watch_shards();
             table.mark_unchanged();
             let _ = timeout_at(pause.into(), table.changed()).await;
@@ -128,17 +128,19 @@ impl StateClient {
         deadline: Instant,
     ) -> WriteAttempt {
         let Some(table) = self.consensus.shard(shard) else {
-            return WriteAttempt::Again("the shards are not founded yet".into());
+            return WriteAttempt::Again("the shard table is not initialised yet".into());
         };
         let until = deadline.min(Instant::now() + ONE_TRY);
-        // An owner does nothing more for a session that is over, so its answer is final.
+        // A primary performs no new writes for an expired session, so its reply is final.
         let session = self.consensus.own_session();
         let over = matches!(&ask.op, ValueOp::Write { id, .. } if session != Some(id.session));
         let (answer, bytes) = if table.owner == self.me {
             match timeout_at(until.into(), self.owners.ask(ask, body, until)).await {
                 Ok((answer, bytes)) => (answer, bytes.into()),
                 Err(_) => {
-                    return WriteAttempt::Unsure(format!("{shard}, owned by this node, is busy"));
+                    return WriteAttempt::Unsure(format!(
+                        "timed out waiting for the primary of {shard} on this node"
+                    ));
                 }
             }
         } else {
@@ -148,9 +150,10 @@ impl StateClient {
             }
         };
         match answer {
-            OwnerAnswer::Refused(OpRefusal::NotOwner) => {
-                WriteAttempt::Again(format!("{} does not serve {shard} at the moment", table.owner))
-            }
+            OwnerAnswer::Refused(OpRefusal::NotOwner) => WriteAttempt::Again(format!(
+                "node {} is not currently serving {shard}",
+                table.owner
+            )),
             OwnerAnswer::Refused(OpRefusal::Unavailable(why)) if over => WriteAttempt::Over(why),
             OwnerAnswer::Refused(OpRefusal::Unavailable(why)) => WriteAttempt::Unsure(why),
             answer => WriteAttempt::Done(answer, bytes),
@@ -167,14 +170,15 @@ impl StateClient {
         let request = NodeQuestion::Ask(ask);
         let reply = self.net.request_head(owner, ServiceId::State, &request, body, until).await;
         let reply = reply.map_err(|error| error.to_string())?;
-        match wire::decode("answer of an owner", &reply.head) {
+        match wire::decode("state reply", &reply.head) {
             Ok(NodeAnswer::Answer(answer)) => Ok((answer, reply.body)),
-            Ok(_) => Err(format!("{owner} answered another question")),
-            Err(error) => Err(format!("{owner}: {error}")),
+            Ok(_) => Err(format!("node {owner} sent an unexpected reply")),
+            Err(error) => Err(format!("node {owner}: {error}")),
         }
     }
 
-    /// Numbers a write. Waits for a session, and for the oldest open write while too many are open.
+    /// Assigns a number to a write. Waits for a live session, and for the oldest write in flight if
+    /// the window is full.
     async fn number(
         &self,
         shard: ShardId,
@@ -187,17 +191,19 @@ impl StateClient {
                 return Ok(number);
             }
             if let Some(why) = self.consensus.failure() {
-                let why = format!("this node takes no part until it is started again: {why}");
+                let why = format!("this node has failed and must be restarted: {why}");
                 return Err(StateError::Unavailable(why));
             }
             let pause = Instant::now() + PAUSE;
             if pause >= deadline {
                 return Err(StateError::Unavailable(match session {
                     Some(_) => {
-                        format!("a write to {shard} is not answered, and too many came since")
+                        format!(
+                            "too many writes to {shard} are waiting behind an unacknowledged one"
+                        )
                     }
                     None => {
-                        "this node has no session with the cluster: no majority is reachable".into()
+                        "this node has no session: it cannot reach a majority of the cluster".into()
                     }
                 }));
             }
@@ -249,7 +255,7 @@ impl GlobalTier for StateClient {
         Box::pin(async move {
             let shard = to.key.shard();
             let full =
-                || StateError::Unavailable(format!("too many writes to {shard} are under way"));
+                || StateError::Unavailable(format!("too many writes to {shard} are in flight"));
             let room = timeout_at(to.deadline.into(), self.numbers.room(shard)).await;
             let _room = room.ok().flatten().ok_or_else(full)?;
             let number = self.number(shard, to.deadline).await?;
@@ -261,7 +267,7 @@ impl GlobalTier for StateClient {
             };
             match self.ask(&to, ValueOp::Write { id, write }, body).await? {
                 (OwnerAnswer::Written(written), _) => Ok((id.number, written)),
-                _ => Err(StateError::Unavailable("the owner answered another question".into())),
+                _ => Err(StateError::Unavailable("the primary sent an unexpected reply".into())),
             }
         })
     }

@@ -1,5 +1,4 @@
-//! One copy of a shard in the driver: its replica, which decides, and the operations that wait for
-//! it.
+//! The driver's bookkeeping for each replica on this node.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -12,24 +11,21 @@ use super::store::StoreError;
 use crate::wire::replicas::ReplicaTerm;
 use crate::wire::shards::{ShardChange, ShardId};
 
-/// One copy of a shard.
+/// A replica's state machine and the operations that wait for it.
 pub struct ShardCopy {
-    /// Decides what the copy does.
     pub replica: ShardReplica,
-    /// The term in which the head of the log was remembered.
+    /// The epoch in which this node was the primary when the replica was last flushed.
     pub noted: Option<ReplicaTerm>,
-    /// Operations that wait.
     pub jobs: OwnerOps,
-    /// Whether it took an event that may have effects.
+    /// Whether the replica has handled an event since it was last flushed.
     pub dirty: bool,
-    /// When to try again, after the disk was full.
+    /// When to retry after the disk was full.
     pub retry_at: Option<Instant>,
-    /// How often it was tried since it was complete.
+    /// The number of retries since the last completed rebuild.
     pub retries: u32,
 }
 
 impl ShardCopy {
-    /// A copy without waiting operations.
     pub fn new(replica: ShardReplica) -> Self {
         Self {
             replica,
@@ -41,31 +37,32 @@ impl ShardCopy {
         }
     }
 
-    /// Whether no node can serve the shard because their disks are full.
+    /// Whether no node can serve the shard because the replicas' disks are full.
     pub fn is_stuck_for_room(&self) -> bool {
         let full = || StoreError::Full.to_string();
         self.replica.failure().is_some_and(|why| why == full()) && self.replica.is_stuck()
     }
 }
 
-/// The last term in which this node owned each shard. After a panic the next driver needs it.
+/// The last epoch in which this node was the primary of each shard. It outlives the driver, because
+/// the next driver needs it after a panic.
 #[derive(Default)]
 pub struct PastReigns(Mutex<BTreeMap<ShardId, NotedReign>>);
 
 struct NotedReign {
     reign: PastReign,
-    /// Whether an earlier attempt at the same proposal may still succeed.
+    /// Whether an earlier attempt at the same proposal may still commit.
     doubt: bool,
 }
 
 impl PastReigns {
-    /// Notes that this node owns the shard in a new term, before other nodes hear of that.
+    /// Records that this node is the primary in a new epoch, before other nodes learn of it.
     pub fn began(&self, shard: ShardId, term: ReplicaTerm) {
         let new = || NotedReign { reign: PastReign { term, proposed: None }, doubt: false };
         self.0.lock().entry(shard).or_insert_with(new).reign.term = term;
     }
 
-    /// Notes that it proposes a change, perhaps again.
+    /// Records a proposal, which may be a retry.
     pub fn proposes(&self, change: &ShardChange) {
         if let Some(noted) = self.0.lock().get_mut(&change.shard)
             && noted.reign.proposed.as_ref() != Some(change)
@@ -74,7 +71,7 @@ impl PastReigns {
         }
     }
 
-    /// Notes the outcome of a proposal.
+    /// Clears a proposal, unless this attempt or an earlier one may still commit.
     pub fn proposed(&self, change: &ShardChange, outcome: ProposalOutcome) {
         let mut all = self.0.lock();
         let noted = all.get_mut(&change.shard);
@@ -86,8 +83,8 @@ impl PastReigns {
         }
     }
 
-    /// The last term over a shard, for the next owner on this node: that repeats the proposal,
-    /// while the first attempt may still be under way.
+    /// Returns the last epoch and pending proposal for the shard's next primary on this node. That
+    /// primary repeats the proposal while the first attempt may still be in flight.
     pub fn last(&self, shard: ShardId) -> Option<PastReign> {
         let mut all = self.0.lock();
         let noted = all.get_mut(&shard)?;

@@ -1,6 +1,6 @@
-//! The thread that drives this node's copies of shards: it passes events to them and carries out
-//! their effects. One thread for all shards, so that what they log together shares one fsync, and
-//! everything about a shard happens in one order.
+//! The thread that drives this node's shard replicas: it passes events to them and performs their
+//! effects. All shards share one thread, so that their log writes share an fsync (group commit) and
+//! the events of each shard are totally ordered.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -34,63 +34,58 @@ use crate::wire::replicas::ReplicaMessage;
 use crate::wire::shards::{SHARDS, ShardChange, ShardId};
 use crate::wire::state::{ListValues, OpRefusal, OwnerAnswer, OwnerRequest};
 
-/// Most inputs that may wait; more are refused.
+/// Inputs beyond this capacity are rejected.
 pub const INBOX: usize = 16_384;
-/// Most bytes that may wait beside them.
+/// The maximum total payload of the queued inputs.
 const MAX_WAITING: usize = 256 << 20;
-/// Most inputs that are taken before their effects are carried out.
+/// The maximum number of inputs that are handled before their effects are performed.
 const BATCH: usize = 1_024;
-/// After this many bytes beside them no more inputs are taken: they are written and synced
-/// together.
+/// A batch also ends once its payloads reach this size, because they are synced together.
 const BATCH_BYTES: usize = 4 << 20;
-/// Pause before an input that must not be lost is put again.
 const PUT_AGAIN: Duration = Duration::from_millis(50);
-/// Pause between checks for overdue work: old staged bytes, checkpoints.
+/// How often to run maintenance, such as expiring staged bytes and starting checkpoints.
 const TIDY: Duration = Duration::from_secs(5);
 
-/// Pause between checkpoints, if the log does not ask for one.
+/// The time between checkpoints, unless the store needs one sooner.
 pub const CHECKPOINT: Duration = Duration::from_secs(60);
 
-/// The result of a checkpoint: up to where logs were compacted, and which copies failed.
+/// The index through which each log was compacted, and the errors of the replicas that failed.
 pub type CheckpointOutcome = Result<(Vec<(ShardId, u64)>, Vec<StoreError>), StoreError>;
 
-/// Numbers the drivers of this process, so that a driver ignores the results of work that an
-/// earlier one began.
+/// Numbers the drivers of this process, so that a driver can ignore the results of work that an
+/// earlier one started.
 pub type DriverLife = u32;
 
-/// Something that happens.
+/// An event or request for the driver.
 pub enum ShardInput {
-    /// An operation on a key whose shard this node may own.
+    /// An operation on a key for which this node may be the primary.
     Ask(Box<OwnerOp>),
-    /// Values of the shards that this node owns.
+    /// Lists values on the shards that this node serves.
     List(ListValues, oneshot::Sender<ValuePage>),
-    /// What these users have on the shards that this node serves.
+    /// Requests these users' usage on the shards that this node serves.
     Usage(Vec<String>, oneshot::Sender<Vec<u64>>),
-    /// What users have on the shards of another node.
+    /// Reports users' usage on the shards of another node.
     Elsewhere(NodeId, Vec<(String, u64)>),
-    /// Rows of calls that nobody answers for, at most so many.
+    /// Requests up to this many rows of calls that have no coordinator.
     Deserted(usize, oneshot::Sender<Vec<CallRow>>),
-    /// Rows of the shards that this node owns.
+    /// Lists rows on the shards that this node serves.
     ListRows(Box<ListRows>, oneshot::Sender<super::row_ops::RowPage>),
-    /// Forget the rows of a user's requests before a time.
+    /// Deletes the rows of a user's requests before a time, in microseconds.
     ForgetRows(String, u64),
-    /// Messages of copies on another node, and the number of bytes beside them.
+    /// Messages from the replicas on another node, and their total payload size.
     Messages(NodeId, Vec<(ReplicaMessage, Bytes)>, usize),
-    /// The table of shards changed.
     Table,
-    /// There is a new connection.
+    /// A connection to this node was established.
     Connected(NodeId),
-    /// A proposal of this node came to an end.
+    /// A proposal by this node has an outcome.
     Proposed(ShardChange, ProposalOutcome),
-    /// A checkpoint is made, or failed.
+    /// A checkpoint has completed or failed.
     Checkpoint(DriverLife, CheckpointOutcome),
-    /// Complete copies were made durable.
+    /// Rebuilt replicas were synced to disk.
     Finished(DriverLife, RebuildResult),
-    /// Reading found a copy to be damaged.
+    /// A read found a replica to be corrupt.
     Damaged(ShardId, StoreError),
-    /// The node stops.
     Stop,
-    /// Panics, for a test.
     #[cfg(test)]
     Panic,
 }
@@ -105,24 +100,22 @@ impl ShardInput {
     }
 }
 
-/// What the driver's handles share with it.
+/// The state that the driver shares with its handles. It survives restarts of the driver.
 pub struct DriverShared {
     inbox: SyncSender<ShardInput>,
     waiting: AtomicUsize,
     /// The epoch in which this node serves each shard; 0 where it does not.
     serving: Vec<AtomicU64>,
     stopped: AtomicBool,
-    /// Why the log cannot be written any more, if so.
+    /// Why the write-ahead log or the driver has failed, if it has.
     failure: OnceLock<String>,
-    /// What the next driver must know after a panic.
     pub(super) reigns: PastReigns,
-    /// That of the driver, while it runs.
+    /// The store of the running driver.
     store: Mutex<Weak<ShardStore>>,
     own_writes: OwnWrites,
 }
 
 impl DriverShared {
-    /// With an empty inbox.
     pub fn new(inbox: SyncSender<ShardInput>) -> Arc<Self> {
         let serving = (0..SHARDS).map(|_| AtomicU64::new(0)).collect();
         let (waiting, stopped) = (AtomicUsize::new(0), AtomicBool::new(false));
@@ -139,7 +132,7 @@ impl DriverShared {
         })
     }
 
-    /// Puts an input; returns it when too much waits.
+    /// Queues an input, or returns it if the inbox is full.
     pub fn put(&self, input: ShardInput) -> Result<(), ShardInput> {
         let bytes = input.bytes();
         if self.waiting.fetch_add(bytes, Ordering::Relaxed) + bytes > MAX_WAITING {
@@ -155,7 +148,7 @@ impl DriverShared {
         })
     }
 
-    /// Puts an input that must not be lost, and waits as long as the inbox is full.
+    /// Queues an input that must not be lost, waiting while the inbox is full.
     pub async fn put_surely(&self, mut input: ShardInput) {
         while let Err(back) = self.put(input) {
             if self.stopped() {
@@ -171,43 +164,42 @@ impl DriverShared {
         self.serving.get(usize::from(shard.0)).map_or(0, |epoch| epoch.load(Ordering::Acquire))
     }
 
-    /// The log cannot be written any more.
+    /// Records a failure that only a restart of the node can fix.
     pub fn fail(&self, why: &str) {
-        // The first reason is the one.
+        // Only the first reason is kept.
         let _ = self.failure.set(why.to_owned());
     }
 
-    /// Why the log cannot be written any more, if so.
     pub fn failure(&self) -> Option<String> {
         self.failure.get().cloned()
     }
 
-    /// No driver will be started any more.
+    /// Records that the driver has failed and will not be restarted.
     pub fn give_up(&self, why: &str) {
         self.fail(why);
         self.stopped.store(true, Ordering::Release);
     }
 
-    /// Whether the node stops, or no driver will be started any more.
+    /// Whether the node is stopping or the driver has failed permanently.
     pub fn stopped(&self) -> bool {
         self.stopped.load(Ordering::Acquire)
     }
 
-    /// This node serves no shard for now.
+    /// Marks all shards as not served, and withdraws the store from readers.
     pub fn serve_none(&self) {
         self.serving.iter().for_each(|epoch| epoch.store(0, Ordering::Release));
         *self.store.lock() = Weak::new();
     }
 
-    /// The refusal for operations that were not taken.
+    /// The rejection for an operation that could not be queued.
     fn refusal(&self) -> OpRefusal {
         OpRefusal::Unavailable(match self.failure() {
-            Some(why) => format!("the state of this node is down: {why}"),
-            None => "the owner has too much to do".into(),
+            Some(why) => format!("the state on this node is unavailable: {why}"),
+            None => "the primary is overloaded".into(),
         })
     }
 
-    /// Publishes in which epoch this node serves a shard.
+    /// Publishes the epoch in which this node serves a shard, or 0 if it does not.
     pub fn set_serving(&self, shard: ShardId, epoch: u64) {
         if let Some(place) = self.serving.get(usize::from(shard.0)) {
             place.store(epoch, Ordering::Release);
@@ -215,19 +207,18 @@ impl DriverShared {
     }
 }
 
-/// The handle to the shards that this node owns. Cheap to clone.
+/// The handle to this node's shard driver. Cheap to clone.
 #[derive(Clone)]
 pub struct OwnedShards {
     shared: Arc<DriverShared>,
 }
 
 impl OwnedShards {
-    /// Over a driver's inbox.
     pub fn new(shared: Arc<DriverShared>) -> Self {
         Self { shared }
     }
 
-    /// Asks this node as the owner of a key.
+    /// Performs an operation with this node as the primary, and waits for the reply.
     pub async fn ask(
         &self,
         ask: OwnerRequest,
@@ -238,66 +229,67 @@ impl OwnedShards {
             |why: &str| (OwnerAnswer::Refused(OpRefusal::Unavailable(why.into())), Bytes::new());
         let (reply, answer) = oneshot::channel();
         self.put(OwnerOp::new(ask, body, deadline, AnswerTarget::Here(reply)));
-        answer.await.unwrap_or_else(|_| busy("the owner gave the operation up"))
+        answer.await.unwrap_or_else(|_| busy("the primary dropped the operation without replying"))
     }
 
-    /// Passes on an operation, which is answered later.
+    /// Queues an operation, or rejects it if the inbox is full.
     pub fn put(&self, job: OwnerOp) {
         if let Err(ShardInput::Ask(job)) = self.shared.put(ShardInput::Ask(Box::new(job))) {
             job.refuse(self.shared.refusal());
         }
     }
 
-    /// Lists values of the shards that this node serves; none when it is too busy.
+    /// Lists values on the shards that this node serves. Returns `None` if the driver is
+    /// overloaded.
     pub async fn list(&self, list: ListValues) -> Option<ValuePage> {
         let (reply, answer) = oneshot::channel();
         self.shared.put(ShardInput::List(list, reply)).ok()?;
         answer.await.ok()
     }
 
-    /// This node's copies, also of shards that others own, for one read.
+    /// The store of this node's replicas, including followers. Hold it for one read only, because a
+    /// restart of the driver waits for it.
     pub fn store(&self) -> Option<Arc<ShardStore>> {
         self.shared.store.lock().upgrade()
     }
 
-    /// What this node writes to the shards of others.
+    /// The payloads of this node's large writes in flight.
     pub fn own_writes(&self) -> &OwnWrites {
         &self.shared.own_writes
     }
 
-    /// In how many shards this node serves.
+    /// The number of shards that this node serves.
     pub fn served(&self) -> usize {
         (0..SHARDS).filter(|shard| self.shared.serving(ShardId(*shard)) > 0).count()
     }
 
-    /// Passes on messages of another node's copies. They are lost when the inbox is full.
+    /// Queues messages from another node's replicas. They are dropped if the inbox is full.
     pub fn messages(&self, from: NodeId, all: Vec<(ReplicaMessage, Bytes)>, bytes: usize) {
         let _ = self.shared.put(ShardInput::Messages(from, all, bytes));
     }
 
-    /// Passes on another event. It is lost when the inbox is full.
+    /// Queues an input, or drops it if the inbox is full.
     pub fn tell(&self, input: ShardInput) {
         let _ = self.shared.put(input);
     }
 
-    /// Passes on another event. Returns false when the inbox is full.
+    /// Queues an input. Returns `false` if the inbox is full.
     pub fn try_tell(&self, input: impl FnOnce() -> ShardInput) -> bool {
         self.shared.put(input()).is_ok()
     }
 
-    /// Why the log can take nothing any more, if that is so.
+    /// Why the write-ahead log or the driver has failed, if it has.
     pub fn failure(&self) -> Option<String> {
         self.shared.failure()
     }
 
-    /// Ends the driver.
     pub fn stop(&self) {
         self.shared.stopped.store(true, Ordering::Release);
         self.tell(ShardInput::Stop);
     }
 }
 
-/// Drives this node's copies of shards.
+/// Drives this node's shard replicas.
 pub struct ShardDriver {
     pub(super) life: DriverLife,
     pub(super) me: NodeId,
@@ -307,41 +299,38 @@ pub struct ShardDriver {
     pub(super) consensus: Consensus,
     pub(super) runtime: tokio::runtime::Handle,
     pub(super) shared: Arc<DriverShared>,
-    /// Most bytes that a user may have.
+    /// The quota of each user, in bytes.
     pub(super) user_bytes: u64,
     pub(super) copies: BTreeMap<ShardId, ShardCopy>,
     pub(super) table: Arc<ShardTable>,
-    /// Written and synced next, with the numbers to report afterwards.
+    /// The log writes of the next group commit.
     pub(super) writes: Vec<LogWrite>,
+    /// The operation numbers to report to the replicas once `writes` are durable.
     pub(super) synced: Vec<(ShardId, u64)>,
-    /// Copies that have something to apply, and whose turn is next.
+    /// The replicas that have committed records to apply.
     pub(super) applying: BTreeMap<ShardId, PendingApplies>,
     pub(super) apply_next: ShardId,
-    /// Those of them that follow, and begin once they have acknowledged what they logged.
+    /// Followers that start to apply once they have acknowledged what they logged.
     pub(super) apply_after_acks: Vec<ShardId>,
-    /// Copies that start again, are made whole or are needed no more.
     pub(super) renewal: ReplicaRebuild,
-    /// Messages that are sent at the end of this round.
+    /// The messages to send at the end of this round.
     pub(super) post: Outbound,
     pub(super) omitted: OmittedWrites,
-    /// Until then other inputs are left to gather.
+    /// The next batch is delayed until this time, so that more inputs accumulate.
     pub(super) gather: Instant,
-    /// Why no copy is in use any more, if so.
+    /// Why the write-ahead log has failed, which takes all replicas out of service.
     pub(super) failed: Option<String>,
     pub(super) began: Instant,
     pub(super) tidied: Instant,
     pub(super) checkpointed: Instant,
     pub(super) checkpointing: bool,
-    /// What nodes that watch files rely on.
     pub(super) promises: VersionPromises,
-    /// What users have.
     pub(super) usage: UserUsage,
     pub(super) gauges: StateGauges,
     inbox: Arc<Mutex<Receiver<ShardInput>>>,
 }
 
 impl ShardDriver {
-    /// A driver of the copies in this store.
     pub fn new(parts: DriverParts, store: Arc<ShardStore>) -> Self {
         let now = Instant::now();
         Self {
@@ -377,7 +366,7 @@ impl ShardDriver {
         }
     }
 
-    /// Runs until it is told to stop.
+    /// Runs until the driver is stopped.
     pub fn run(mut self) {
         *self.shared.store.lock() = Arc::downgrade(&self.store);
         let mut tick = Instant::now() + TICK;
@@ -406,11 +395,11 @@ impl ShardDriver {
             more |= self.apply_followed(now);
         }
         self.shared.serve_none();
-        // So the next start has little to apply.
+        // A final checkpoint leaves little to replay at the next start.
         if self.failed.is_none()
             && let Err(error) = self.store.checkpoint(self.ms(Instant::now()))
         {
-            tracing::warn!(%error, "the values were not made durable; their log is");
+            tracing::warn!(%error, "failed to write a final checkpoint; the log is intact");
         }
     }
 
@@ -450,7 +439,7 @@ impl ShardDriver {
             ShardInput::Table => self.table_changed(now),
             ShardInput::Connected(node) => self.tell_all(&ReplicaEvent::Connected(node), now),
             ShardInput::Proposed(change, outcome) => {
-                // The copies must see the changed table before the outcome.
+                // The replica must see the new table before the outcome.
                 self.table_changed(now);
                 self.tell(change.shard, ReplicaEvent::Proposed { change, outcome }, now);
             }
@@ -460,7 +449,7 @@ impl ShardDriver {
             ShardInput::Damaged(shard, error) => self.damaged(shard, &error, now),
             ShardInput::Stop => {}
             #[cfg(test)]
-            ShardInput::Panic => panic!("as a bug would"),
+            ShardInput::Panic => panic!("injected panic"),
         }
     }
 
@@ -482,22 +471,22 @@ impl ShardDriver {
         }
     }
 
-    /// Passes an event to a copy, if there is one.
+    /// Passes an event to the shard's replica, if this node has one.
     pub(super) fn tell(&mut self, shard: ShardId, event: ReplicaEvent, now: Instant) {
         let Some(copy) = self.copies.get_mut(&shard) else { return };
         copy.dirty = true;
         if let Err(error) = copy.replica.handle(now, event) {
-            tracing::warn!(%shard, %error, "a copy of the shard elsewhere says what cannot be");
+            tracing::warn!(%shard, %error, "received an invalid message from another replica");
         }
     }
 
-    /// Milliseconds since the driver began.
+    /// Milliseconds since the driver started.
     pub(super) fn ms(&self, now: Instant) -> u64 {
         let since = now.saturating_duration_since(self.began);
         u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Logs records with the next fsync.
+    /// Adds records to the next group commit.
     pub(super) fn log(&mut self, shard: ShardId, op: u64, records: Vec<ReplicaRecord>) {
         let records = records.into_iter().map(|record| super::store::ShardRecord {
             term: record.term.0,

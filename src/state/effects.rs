@@ -1,4 +1,5 @@
-//! Carries out the effects of the copies.
+//! Performs the effects of the replicas: log writes, messages, proposals and recovery from
+//! failures.
 
 use std::time::{Duration, Instant};
 
@@ -16,22 +17,22 @@ use crate::wire::replicas::{LogPoint, ReplicaTerm};
 use crate::wire::shards::{ShardChange, ShardCommand, ShardEntry, ShardId};
 use crate::wire::state::{OpRefusal, OwnerAnswer};
 
-/// Longest wait for a proposal. After it the outcome is unknown.
+/// After this timeout, the outcome of a proposal is indeterminate.
 const PROPOSE: Duration = Duration::from_secs(5);
-/// A round with at most this many records does not wait for more.
+/// A round with fewer records does not delay the next batch.
 const FEW: u32 = 4;
-/// How long each record of a round lets others gather, and the longest time for all.
+/// Each record of a round delays the next batch by this much, up to [`MAX_BATCHING_DELAY`].
 const RECORD: Duration = Duration::from_micros(15);
 const GATHER: Duration = Duration::from_millis(1);
-/// Pause before a copy is tried again after the disk was full. It doubles a few times.
+/// The initial delay before a replica is retried after the disk was full.
 const RETRY: Duration = Duration::from_secs(5);
 const DOUBLINGS: u32 = 5;
-/// Rounds of effects before other inputs are looked at.
+/// The number of rounds of effects after which the driver returns to its inbox.
 const ROUNDS: usize = 8;
 
 impl ShardDriver {
-    /// Carries out all effects of the copies; what is logged in a round shares one fsync. Returns
-    /// whether there is more to do.
+    /// Performs the effects of all replicas. The records logged in one round share an fsync.
+    /// Returns whether effects may remain.
     pub(super) fn settle(&mut self, now: Instant) -> bool {
         for _ in 0..ROUNDS {
             let mut later = Vec::new();
@@ -42,7 +43,7 @@ impl ShardDriver {
                 idle = false;
                 later.push((shard, self.flush(shard, now)));
             }
-            // Sent before the sync, so that the other nodes write at the same time.
+            // Send before the fsync, so that the other nodes write in parallel.
             self.send();
             self.sync(now);
             for (shard, effects) in later {
@@ -59,8 +60,8 @@ impl ShardDriver {
         true
     }
 
-    /// Carries out the effects of a copy up to those that need its log on disk, and returns the
-    /// rest.
+    /// Performs a replica's effects up to the first that needs its log to be durable, and returns
+    /// the rest.
     fn flush(&mut self, shard: ShardId, now: Instant) -> Vec<ReplicaEffect> {
         let Some(copy) = self.copies.get_mut(&shard) else { return Vec::new() };
         copy.dirty = false;
@@ -71,8 +72,8 @@ impl ShardDriver {
             if let Some(term) = reign {
                 self.shared.reigns.began(shard, term);
             }
-            // Not when it only pauses, as for a hand-over that fails: what is logged then is
-            // committed later, and new writes must come after it.
+            // Keep the head if serving merely pauses, as in a failed handover: the records logged
+            // by then commit later, and new writes must follow them.
             let _ = self.store.forget_head(shard);
         }
         let was = self.shared.serving(shard);
@@ -98,15 +99,15 @@ impl ShardDriver {
         Vec::new()
     }
 
-    /// This node begins or ends to serve a shard.
+    /// Handles this node starting or ceasing to serve a shard.
     fn serving_changed(&mut self, shard: ShardId, epoch: Option<u64>) {
         match epoch {
             Some(epoch) => {
-                tracing::debug!(%shard, epoch, "this node serves it");
+                tracing::debug!(%shard, epoch, "started serving the shard");
                 self.promises.begin(shard, Instant::now());
             }
             None => {
-                tracing::debug!(%shard, "this node serves it no more");
+                tracing::debug!(%shard, "stopped serving the shard");
                 if let Some(copy) = self.copies.get_mut(&shard) {
                     copy.jobs.refuse_all();
                 }
@@ -120,8 +121,8 @@ impl ShardDriver {
             ReplicaEffect::Append { op, records } => {
                 let bytes: usize = records.iter().map(|record| record.body.len()).sum();
                 let serves = self.shared.serving(shard) > 0;
-                // The last space of the disk is reserved for operations that free space on owned
-                // shards. The first record of an owner is tiny, and needed before anybody can read.
+                // The disk's reserve is for operations that free space on the shards that this node
+                // serves. A new primary's empty first record is exempt, since reads wait for it.
                 let takes = !serves && bytes > 0;
                 if takes && !self.store.has_space_for_others(bytes as u64) {
                     return self.copy_failed(shard, &StoreError::Full, now);
@@ -156,7 +157,7 @@ impl ShardDriver {
                     }
                     // The peer sent an invalid request.
                     Err(StoreError::Misuse(why)) => {
-                        tracing::warn!(%shard, %to, why, "a difference was not made");
+                        tracing::warn!(%shard, %to, why, "rejected an invalid export request");
                     }
                     Err(error) => self.copy_failed(shard, &error, now),
                 }
@@ -188,14 +189,14 @@ impl ShardDriver {
         match (logged, written) {
             (OnceLogged::Own, _) => {}
             (OnceLogged::Write(job), _) if seq.is_none() => {
-                let why = "the shard changed hands before the write was durable";
+                let why = "the shard's primary changed before the write was durable";
                 job.refuse(OpRefusal::Unavailable(why.into()));
             }
             (OnceLogged::Again(job), _) if seq.is_none() => job.refuse(OpRefusal::NotOwner),
             (OnceLogged::Write(job), Some(written)) if self.consensus.session_is_live() => {
                 self.answer(job, OwnerAnswer::Written(written), now);
             }
-            // The answer is among those that are kept for repeated writes.
+            // Decide again. For a write, this finds the reply that is kept for retries.
             (OnceLogged::Write(job) | OnceLogged::Again(job), _) => self.ask(job, now),
         }
         for job in unblocked {
@@ -203,16 +204,15 @@ impl ShardDriver {
         }
     }
 
-    /// Sends the messages of the round.
     fn send(&mut self) {
         let net = &self.net;
         self.post.send(|to, batch, body| {
-            // Lost messages are sent again.
+            // The replicas retransmit lost messages.
             let _ = net.send(to, ServiceId::Shards, batch, body);
         });
     }
 
-    /// Makes durable what the round has logged.
+    /// Makes the round's log writes durable, and starts pending removals and rebuilds.
     fn sync(&mut self, now: Instant) {
         self.sync_log(now);
         self.renew(now);
@@ -234,8 +234,8 @@ impl ShardDriver {
             }
             Err(error) => error,
         };
-        // Nothing was written. Every copy of the round fails, even if only one is to blame, since
-        // the log must not have gaps.
+        // Every replica in the batch fails, even if only one caused the error, because the log must
+        // not have gaps.
         if matches!(error, StoreError::Misuse(_)) {
             error = StoreError::Log(error.to_string());
         }
@@ -246,18 +246,21 @@ impl ShardDriver {
         }
     }
 
-    /// A copy failed: it is taken out of use, and made again from the others if the disk allows.
+    /// Takes a failed replica out of service, and rebuilds it from the others if the disk allows.
     pub(super) fn copy_failed(&mut self, shard: ShardId, error: &StoreError, now: Instant) {
         let why = error.to_string();
         if let StoreError::Log(_) = error {
             if self.failed.is_none() {
-                tracing::error!(why, "this node's copies of the state stand back");
+                tracing::error!(
+                    why,
+                    "the write-ahead log failed; all replicas on this node are out of service"
+                );
                 self.shared.fail(&why);
             }
             self.failed = Some(why.clone());
             return self.tell_all_failed(&why, now);
         }
-        tracing::error!(%shard, why, "a copy of the state stands back");
+        tracing::error!(%shard, why, "the replica failed and is out of service");
         self.tell(shard, ReplicaEvent::Failed(why), now);
         if matches!(error, StoreError::Full) {
             return self.retry(shard, now);
@@ -272,21 +275,22 @@ impl ShardDriver {
         }
     }
 
-    /// There may be room again, so the copy continues with what it has. A copy in the in-sync set
-    /// is not wiped: if the disks of all copies were full at once, the values would be lost.
+    /// Resumes a replica with the data that it has, if disk space is available again. An in-sync
+    /// replica is never wiped to free space: if all replicas' disks were full at once, the values
+    /// would be lost.
     pub(super) fn resume(&mut self, shard: ShardId, now: Instant) {
         let entry = self.table.get(shard);
         let owns = entry.is_some_and(|entry| entry.owner == self.me);
         let counts = entry.is_none_or(|entry| entry.in_sync.contains(&self.me));
-        // The others work without it, and would wait for it again at the next write. An owner is
-        // needed for reads.
+        // A follower needs space beyond the reserve, or it would stall the next write again. A
+        // primary resumes with any space, because reads depend on it.
         let has_room = if owns { self.store.free() > 0 } else { self.store.has_space(0) };
         if !has_room {
             self.give_up_applying(shard, now);
-            // This copy may be what fills the disk. Others have all of its data, and it is made
-            // again from those.
+            // This replica may be what fills the disk. If it is not in sync, it can be rebuilt from
+            // the others.
             if !counts && let Err(error) = self.store.wipe(shard, true) {
-                tracing::warn!(%shard, %error, "a copy without room for it stays on disk");
+                tracing::warn!(%shard, %error, "failed to remove a replica to free disk space");
             }
             return self.retry(shard, now);
         }
@@ -299,11 +303,11 @@ impl ShardDriver {
         }
     }
 
-    /// Wipes a copy that failed; it is made again from the others.
+    /// Reopens a failed replica. Unless it is intact, it is wiped and rebuilt from the others.
     pub(super) fn reopen(&mut self, shard: ShardId, now: Instant) {
         self.give_up_applying(shard, now);
-        // A copy that failed because the disk was full is intact, and the other disks may be full
-        // too.
+        // A replica that failed because the disk was full is intact, and the other disks may be
+        // full too.
         let whole = self.store.opened(shard).ok();
         if whole.as_ref().is_some_and(|opened| opened.damage.is_some())
             && self.is_only_replica(shard)
@@ -314,14 +318,14 @@ impl ShardDriver {
         match whole.map_or_else(|| self.store.wipe(shard, true), Ok) {
             Ok(opened) => self.tell(shard, ReplicaEvent::Reopened(found(&opened)), now),
             Err(error) => {
-                tracing::error!(%shard, %error, "a damaged copy cannot be removed");
+                tracing::error!(%shard, %error, "failed to remove a corrupt replica");
                 self.retry(shard, now);
             }
         }
     }
 
-    /// Whether no other node has the shard's data. Such a replica is never wiped when it is damaged:
-    /// it could not be rebuilt, and most of its values are intact.
+    /// Whether no other node has the shard's data. Such a replica is never wiped when it is
+    /// corrupt: it could not be rebuilt, and most of its values are intact.
     fn is_only_replica(&self, shard: ShardId) -> bool {
         self.table.get(shard).is_some_and(|entry| entry.in_sync == [self.me])
     }
@@ -349,7 +353,7 @@ impl ShardDriver {
         });
     }
 
-    /// Passes changes of the table of shards to the copies.
+    /// Passes changes in the shard table to the replicas, and opens newly assigned ones.
     pub(super) fn table_changed(&mut self, now: Instant) {
         let table = self.consensus.shards();
         let changed = table.changed_since(&self.table);
@@ -370,17 +374,17 @@ impl ShardDriver {
     }
 
     fn open(&mut self, shard: ShardId, entry: &ShardEntry, now: Instant) {
-        // The copy may have been discarded a moment ago.
+        // Finish any pending removal of this shard's previous replica first.
         self.renew(now);
         let mut opened = match self.store.opened(shard) {
             Ok(opened) => opened,
             Err(error) => {
-                tracing::error!(%shard, %error, "a copy cannot be opened");
+                tracing::error!(%shard, %error, "failed to open the replica");
                 return;
             }
         };
-        // A new shard in an older store was never written here. But if the node is older than its
-        // store, the lost store may have had this shard.
+        // A shard that is missing from an existing store was never written here. But if the store
+        // is newer than the node, the previous store was lost and may have held the shard.
         let lost = opened.is_new
             && self.store.is_new()
             && self.start.0 > 1
@@ -389,12 +393,12 @@ impl ShardDriver {
         if let Some(why) = opened.damage.as_ref().filter(|_| self.is_only_replica(shard)) {
             tracing::error!(%shard, why, "the only replica of the shard is corrupt and is not served");
         } else if lost || opened.damage.is_some() {
-            let why = opened.damage.take().unwrap_or_else(|| "its files are gone".into());
-            tracing::error!(%shard, why, "a copy is made again from the others");
+            let why = opened.damage.take().unwrap_or_else(|| "its files are missing".into());
+            tracing::error!(%shard, why, "rebuilding the replica from the other nodes");
             match self.store.wipe(shard, true) {
                 Ok(wiped) => opened = wiped,
                 Err(error) => {
-                    tracing::error!(%shard, %error, "a damaged copy cannot be removed");
+                    tracing::error!(%shard, %error, "failed to remove a corrupt replica");
                     return;
                 }
             }
@@ -409,7 +413,8 @@ impl ShardDriver {
         }
     }
 
-    /// Logs a record of this node's own, or of an operation.
+    /// Appends a record to a shard's log. Returns the record's operation if the replica cannot
+    /// accept a write now.
     pub(super) fn write(
         &mut self,
         shard: ShardId,
@@ -433,8 +438,8 @@ impl ShardDriver {
     }
 }
 
-/// How long inputs may gather after a round, so that the next one has more of them: about as long
-/// as all copies take for what was logged. A single writer does not wait.
+/// How long to delay the next batch so that it grows: about as long as the replicas need for the
+/// records just logged. A single writer is not delayed.
 fn gathers(writes: &[LogWrite]) -> Duration {
     let records = writes.iter().map(|write| match write {
         LogWrite::Append(_, records) => records.len(),
@@ -448,7 +453,6 @@ fn told(record: store::ShardRecord) -> ReplicaRecord {
     ReplicaRecord { term: ReplicaTerm(record.term), seq: record.seq, body: record.body }
 }
 
-/// What the store found, as the copy takes it.
 fn found(opened: &store::OpenedShard) -> OpenedLog {
     let point = |(term, seq)| LogPoint { term: ReplicaTerm(term), seq };
     OpenedLog {

@@ -1,4 +1,5 @@
-//! An owner of all values, in memory, for tests: whole chunks, old versions, staged pushes.
+//! An in-memory primary for all values, for tests. It serves whole chunks, keeps old versions and
+//! stages pushes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +20,6 @@ use crate::wire::state::{
     ValueStat, ValueVersion, WriteCondition, WriteOp, WriteOutcome,
 };
 
-/// Owns all values, in memory.
 pub struct MemoryOwner {
     values: Mutex<BTreeMap<StateKey, (ValueVersion, Vec<u8>)>>,
     old: Mutex<Vec<(StateKey, ValueVersion, Vec<u8>)>>,
@@ -32,7 +32,6 @@ pub struct MemoryOwner {
 }
 
 impl MemoryOwner {
-    /// An owner without values.
     pub fn new() -> Arc<Self> {
         Arc::new(Self {
             values: Mutex::default(),
@@ -46,12 +45,12 @@ impl MemoryOwner {
         })
     }
 
-    /// Answers with at most so many chunks from now on.
+    /// Limits the number of chunks in each reply.
     pub fn most_chunks(&self, most: u64) {
         self.most_chunks.store(most, Ordering::Relaxed);
     }
 
-    /// Most reads and writes that were under way at once.
+    /// The highest number of concurrent reads and writes so far.
     pub fn most_under_way(&self) -> usize {
         self.most_under_way.load(Ordering::Relaxed)
     }
@@ -61,12 +60,11 @@ impl MemoryOwner {
         self.old.lock().clear();
     }
 
-    /// Refuses every operation from now on.
+    /// Fails every subsequent operation with this error, until it is reset to `None`.
     pub fn refuse(&self, with: Option<StateError>) {
         *self.refuse.lock() = with;
     }
 
-    /// A value, as a test sees it.
     pub fn value(&self, user: &str, key: &str) -> Option<Vec<u8>> {
         let key = StateKey { user: user.into(), key: key.into() };
         self.values.lock().get(&key).map(|(_, bytes)| bytes.clone())
@@ -191,7 +189,7 @@ fn allowed(only: WriteCondition, now: Option<ValueVersion>) -> Result<(), OpRefu
 }
 
 impl MemoryOwner {
-    /// Pushes for which bytes are held back.
+    /// The number of pushes that have staged bytes.
     pub fn pushes(&self) -> usize {
         self.staged.lock().len()
     }
@@ -215,7 +213,7 @@ impl GlobalTier for MemoryOwner {
                     None => Err(StateError::Refused(OpRefusal::Missing)),
                 },
                 ValueOp::Pull(pull) => self.pull(&to.key, &pull).map_err(StateError::Refused),
-                _ => Err(StateError::Refused(OpRefusal::Invalid("not here".into()))),
+                _ => Err(StateError::Refused(OpRefusal::Invalid("unsupported operation".into()))),
             }
         })
     }
@@ -248,14 +246,14 @@ impl GlobalTier for MemoryOwner {
                 WriteOp::Append | WriteOp::AppendUnmetered => {
                     Ok(self.append(&to.key, &body, number))
                 }
-                _ => Err(OpRefusal::Invalid("not here".into())),
+                _ => Err(OpRefusal::Invalid("unsupported operation".into())),
             };
             written.map(|written| (number, written)).map_err(StateError::Refused)
         })
     }
 }
 
-/// Sessions of nodes that live for ever, but for the first.
+/// The sessions as seen by the given node. Only the session of node 1 has expired.
 pub struct FakeSessions(pub u64);
 
 impl NodeSessions for FakeSessions {
@@ -268,7 +266,7 @@ impl NodeSessions for FakeSessions {
     }
 }
 
-/// Keeps the log of a user's tree of files in an owner.
+/// Returns the log of a user's home tree, stored in `global`.
 pub fn tree_log(owner: Arc<dyn GlobalTier>, user: &Name, node: u64) -> Arc<dyn TreeLog> {
     let of = (user.to_string(), "home".into());
     Arc::new(StoredTreeLog::new(owner, Arc::new(FakeSessions(node)), of))

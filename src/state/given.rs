@@ -1,5 +1,6 @@
-//! What went with a user's jobs, kept by its hash, so that it is not sent again with the next job. Each content is a
-//! value of the user in a folder of the time in which it came: by the folder's name it is known when it is old.
+//! The content cache: files uploaded with a user's jobs, stored by hash so that later jobs need not
+//! upload them again. Each entry is a value of the user, in a directory that is named after the
+//! period in which it was written, so the name alone shows when it expires.
 
 use std::str::FromStr;
 use std::time::{Duration, Instant};
@@ -19,21 +20,19 @@ use crate::id::BlobHash;
 use crate::wire::shards::{FILES, StateKey};
 use crate::wire::state::{ByteExtent, ListValues, OpRefusal, WriteCondition};
 
-/// What comes within this time is kept until the end of the next such time: for 12 to 24 hours.
+/// An entry is kept until the end of the next period, which is 12 to 24 hours.
 const PERIOD_MS: u64 = 12 * 3_600_000;
-/// What the names of folders begin with.
 const FOLDER: &str = "given-";
-/// Most bytes and contents that are kept of a user, and the part of the quota that they may take.
+/// The limits of each user's cache. It may also use at most `1 / QUOTA_DIVISOR` of the quota.
 const MAX_BYTES: u64 = 4 << 30;
 const MAX_CONTENTS: usize = 4_000;
 const SHARE: u64 = 8;
-/// How long a count of them holds, to which this node adds what it keeps.
+/// How long a measurement of the cache is reused. This node adds its own writes to it.
 const COUNTED: Duration = Duration::from_secs(60);
-/// Contents that are listed at once, and the longest time for that.
 const PAGE: u32 = 1_000;
 const LIST: Duration = Duration::from_secs(15);
 
-/// What is kept of one user.
+/// The content cache of one user.
 pub struct KeptContents {
     state: State,
     user: String,
@@ -51,14 +50,13 @@ fn period() -> u64 {
     now_ms() / PERIOD_MS
 }
 
-/// Whether what is in a folder is still kept; `None` if the folder is another one.
+/// Whether a directory's entries are still retained, or `None` if it is not a cache directory.
 pub fn is_kept(folder: &str) -> Option<bool> {
     let came = folder.strip_prefix(FOLDER)?.parse::<u64>().ok()?;
     Some(came.saturating_add(1) >= period())
 }
 
 impl KeptContents {
-    /// Those of a user.
     pub fn new(state: State, user: String) -> Self {
         Self { state, user, count: Mutex::default() }
     }
@@ -68,7 +66,7 @@ impl KeptContents {
         ValueDoor::new(self.state.global(), key)
     }
 
-    /// Whether so many bytes more may be kept, which are counted then.
+    /// Reserves capacity for an entry. Returns `false` if the cache is full.
     async fn takes(&self, bytes: u64) -> bool {
         let mut count = self.count.lock().await;
         let known = count.filter(|count| count.at.elapsed() < COUNTED);
@@ -85,7 +83,7 @@ impl KeptContents {
         fits
     }
 
-    /// Counts what is there, and removes what is old.
+    /// Measures the cache and deletes its expired entries.
     async fn counted(&self) -> ContentCount {
         let mut count = ContentCount { at: Instant::now(), contents: 0, bytes: 0 };
         let (prefix, mut after) = (format!("{FILES}{FOLDER}"), None);
@@ -99,7 +97,7 @@ impl KeptContents {
                 let name = value.key.key.strip_prefix(FILES).unwrap_or_default();
                 let folder = name.split_once('/').map_or("", |(folder, _)| folder);
                 if is_kept(folder) == Some(false) {
-                    // If that fails, the sweep does it.
+                    // If this fails, the sweep deletes the entry.
                     let _ = self.value(name).delete(WriteCondition::Any).await;
                 } else {
                     count.contents += 1;
@@ -115,7 +113,7 @@ fn name(period: u64, hash: BlobHash) -> String {
     format!("{FOLDER}{period}/{hash}")
 }
 
-/// Whether this is the name of some contents: it was read from a value.
+/// Validates an entry name, which is untrusted because it was read from a value.
 fn is_name(name: &str) -> bool {
     let parts = name.split_once('/');
     parts

@@ -1,5 +1,5 @@
-//! The interface of the global tier: reads and writes at the owner of a key, wherever that is, and
-//! global locks. Tests of the local tier use an implementation in memory.
+//! The interfaces of the global tier: reads and writes at a key's primary, and global locks. Tests
+//! of the local tier use an in-memory implementation.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -19,51 +19,50 @@ use crate::wire::state::{
     OpRefusal, OwnerAnswer, PullOp, ValueOp, ValueVersion, WriteOp, WriteOutcome,
 };
 
-/// Of which value, for whom, and until when.
+/// The target and context of an operation.
 #[derive(Debug, Clone)]
 pub struct Destination {
-    /// The value.
     pub key: Arc<StateKey>,
-    /// The asking call holds the key's global lock.
+    /// Present if the calling function holds the key's global lock.
     pub proof: Option<LockProof>,
-    /// Until then the request is repeated while no owner answers.
+    /// The request is retried until this time if no primary replies.
     pub deadline: Instant,
 }
 
-/// Slowest rate, in bytes a second, at which a push is expected to be made one with its value.
+/// The lowest expected rate at which a push is merged into its value, in bytes per second.
 const SLOWEST: u64 = 4 << 20;
 
-/// How much longer than others the commit of a push of so many bytes may take.
+/// The extra time that the commit of a push of this size may take.
 pub fn commit_time(bytes: u64) -> Duration {
     Duration::from_millis(bytes.saturating_mul(1000) / SLOWEST)
 }
 
 impl Destination {
-    /// The same, with at least this much time from now on: each piece of a large value gets its
-    /// own.
+    /// Extends the deadline to at least `timeout` from now, so that each fragment of a large value
+    /// has its own timeout.
     pub fn within(&self, time: Duration) -> Self {
         let deadline = self.deadline.max(Instant::now() + time);
         Self { deadline, ..self.clone() }
     }
 }
 
-/// Why the global tier did not do it.
+/// Why an operation on the global tier failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StateError {
-    /// The owner refused. Never [`OpRefusal::NotOwner`] or [`OpRefusal::Unavailable`]: those are
-    /// repeated until the deadline.
-    #[error("{0:?}")]
+    /// The primary rejected it. This never holds [`OpRefusal::NotOwner`] or
+    /// [`OpRefusal::Unavailable`], which are retried until the deadline.
+    #[error("the shard's primary rejected the operation: {0:?}")]
     Refused(OpRefusal),
-    /// It could not be done before the deadline, for this reason.
+    /// It could not be performed before the deadline.
     #[error("{0}")]
     Unavailable(String),
-    /// The same, for a write whose owner did not answer: it may still be done.
+    /// A write was not acknowledged, but may have been or may still be applied.
     #[error("{0}")]
     Unsure(String),
 }
 
 impl StateError {
-    /// What a guest sees.
+    /// The error code for a guest.
     pub fn errno(&self) -> Errno {
         let Self::Refused(refusal) = self else { return Errno::Unavailable };
         match refusal {
@@ -82,20 +81,22 @@ impl StateError {
     }
 }
 
-/// Reads and writes at the owners of keys. Retries are the implementation's: it finds the owner,
-/// repeats what no owner answered, and a write under one number only.
+/// Reads and writes at the primaries of keys. The implementation finds the primary and retries
+/// unanswered requests. All attempts of a write have the same number, so it is applied once.
 pub trait GlobalTier: Send + Sync + 'static {
     /// The runtime for writes that continue in the background. It must have timers.
     fn runtime(&self) -> Handle;
 
-    /// A read: any [`ValueOp`] but a write. Its answer, never a refusal, with the bytes beside it.
+    /// Performs any [`ValueOp`] except a write, and returns the reply and its body. A rejection is
+    /// returned as an error.
     fn read(
         &self,
         to: Destination,
         op: ValueOp,
     ) -> BoxFuture<'_, Result<(OwnerAnswer, Bytes), StateError>>;
 
-    /// A pull. It may return when the answer begins, whose bytes may still be lost.
+    /// Starts a pull. It may return before the body has arrived, so reading the body can still
+    /// fail.
     fn pull(
         &self,
         to: Destination,
@@ -105,13 +106,13 @@ pub trait GlobalTier: Send + Sync + 'static {
         Box::pin(async { read.await.map(|(answer, bytes)| (answer, bytes.into())) })
     }
 
-    /// The version and length of a value in this node's copy of its shard, if it has one. Never waits.
+    /// The version and length of a value in this node's replica of its shard, if any. Never blocks.
     fn stored_version(&self, _key: &StateKey) -> Option<(ValueVersion, u64)> {
         None
     }
 
-    /// Reads whole chunks of that version, and returns their hashes; `None` if it is not there any
-    /// more. Blocks.
+    /// Reads whole chunks of that version from this node's replica, and returns their hashes.
+    /// Returns `None` if the version is no longer available. Blocks on the disk.
     fn read_stored(
         &self,
         _of: (&StateKey, ValueVersion),
@@ -121,9 +122,8 @@ pub trait GlobalTier: Send + Sync + 'static {
         None
     }
 
-    /// A write, with the bytes of its extents. The implementation numbers it and returns the
-    /// number, which names what was staged. [`WriteOp::Stage`] with `push` 0 begins a push: it is
-    /// staged under its own number.
+    /// Performs a write whose extents are in `body`, and returns the number assigned to it.
+    /// [`WriteOp::Stage`] with `push` 0 starts a push, which that number then identifies.
     fn write(
         &self,
         to: Destination,
@@ -132,31 +132,27 @@ pub trait GlobalTier: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<(u64, WriteOutcome), StateError>>;
 }
 
-/// Why a global lock was not taken or released.
+/// Why a global lock could not be acquired or released.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum LockError {
-    /// Not within the time given.
-    #[error("the lock was not granted in time")]
+    #[error("timed out waiting for the lock")]
     TimedOut,
-    /// Waiting would never end, or the call has the lock already.
-    #[error("waiting for the lock would never end")]
+    /// The wait would form a cycle, or the call already holds the lock.
+    #[error("waiting for the lock would deadlock")]
     Deadlock,
-    /// The call does not hold it.
     #[error("the call does not hold the lock")]
     NotHeld,
-    /// Too many locks or waiters.
-    #[error("too many locks, or waiters for them")]
+    #[error("too many locks or waiters")]
     Full,
-    /// The session in which it was held is over.
+    /// The session in which the lock was held has expired.
     #[error("the lock was lost")]
     Lost,
-    /// This node cannot reach the others.
-    #[error("no majority of the nodes can be reached")]
+    #[error("cannot reach a majority of the nodes")]
     Unavailable,
 }
 
 impl LockError {
-    /// What a guest sees.
+    /// The error code for a guest.
     pub fn errno(self) -> Errno {
         match self {
             Self::TimedOut => Errno::TimedOut,
@@ -169,10 +165,11 @@ impl LockError {
     }
 }
 
-/// Cluster-wide locks. A call's locks end with the call by other means: whoever ends it releases
-/// them before its completion is delivered.
+/// Cluster-wide locks. When a call terminates, the component that terminates it releases its
+/// remaining locks before the outcome is delivered.
 pub trait GlobalLocks: Send + Sync + 'static {
-    /// Takes the lock for a call, or fails at the deadline. Dropping the future gives it up.
+    /// Acquires the lock for a call, or fails at the deadline. Dropping the future withdraws the
+    /// request.
     fn lock(
         &self,
         key: Arc<StateKey>,
@@ -181,7 +178,7 @@ pub trait GlobalLocks: Send + Sync + 'static {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<LockProof, LockError>>;
 
-    /// Releases it. It counts as released from then on, even when no answer came in time.
+    /// Releases the lock. It counts as released even if no reply arrives in time.
     fn unlock(
         &self,
         key: Arc<StateKey>,
@@ -190,10 +187,11 @@ pub trait GlobalLocks: Send + Sync + 'static {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<(), LockError>>;
 
-    /// Given which calls of this node wait for which others, returns the calls of one circle that
-    /// these waits form together with those for locks of the cluster, in a fixed order.
+    /// Combines this node's wait-for graph with the waits for global locks, and returns the calls
+    /// of one cycle in a deterministic order.
     fn circle(&self, waits: BTreeMap<CallId, Vec<CallId>>) -> BoxFuture<'_, Vec<CallId>>;
 
-    /// Whether a grant still stands, as far as this node knows: its session has not ended since.
+    /// Whether a grant is still valid as far as this node knows, which it is until its session
+    /// expires.
     fn stands(&self, key: &StateKey, call: CallId, proof: LockProof) -> bool;
 }

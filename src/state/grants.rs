@@ -1,4 +1,4 @@
-//! Global locks of this node's calls, as consensus grants them.
+//! Implements global locks for this node's calls on top of consensus.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,13 +12,11 @@ use crate::id::CallId;
 use crate::wire::locks::{LockMode, LockProof};
 use crate::wire::shards::StateKey;
 
-/// Takes and releases global locks through consensus.
 pub struct LockGrants {
     consensus: Consensus,
 }
 
 impl LockGrants {
-    /// The locks of this node's calls.
     pub fn new(consensus: Consensus) -> Self {
         Self { consensus }
     }

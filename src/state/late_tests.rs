@@ -1,4 +1,4 @@
-//! Files of jobs whose bytes come when a rank reads them.
+//! Tests of lazy upload, in which a job's files are uploaded when a rank reads them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::state::fake::{MemoryOwner, tree_log};
 use crate::wire::bundle::{self, LateFile};
 use crate::wire::late::LatePart;
 
-/// Contents of one user, in memory.
+/// An in-memory content cache.
 #[derive(Default)]
 struct MemoryContents(Mutex<HashMap<String, Bytes>>);
 
@@ -47,7 +47,7 @@ impl GivenContents for MemoryContents {
     }
 }
 
-/// A job of a user with these late files.
+/// Creates a job with these lazily uploaded files.
 async fn job(given: &Arc<MemoryContents>, files: &[(&str, u64)]) -> JobFolder {
     let log = tree_log(MemoryOwner::new(), &Name::new("u").unwrap(), 2);
     let mount = TreeMount::of_job(
@@ -69,7 +69,7 @@ async fn job(given: &Arc<MemoryContents>, files: &[(&str, u64)]) -> JobFolder {
     JobInput::of(&input.into()).unwrap().put(mount).await.unwrap()
 }
 
-/// Reads a file; `send` gives each part that is wanted meanwhile.
+/// Reads a file, and calls `send` for each part that is requested in the meantime.
 async fn read(
     folder: &JobFolder,
     name: &str,
@@ -109,7 +109,7 @@ async fn what_a_job_had_is_there_for_the_next_until_it_is_gone() {
         assert_eq!(mount.had(part, hash).await, Ok(true));
     });
     assert!(found.await == long);
-    // It went between the offer and the read.
+    // The entry expires between the offer and the read.
     let third = job(&given, &files).await;
     let part = LatePart { file: 0, part: 0 };
     assert_eq!(third.mount.had(part, hash).await, Ok(true));

@@ -1,5 +1,5 @@
-//! Lists values of many shards in order of their names. The cost of a page does not depend on the
-//! number of values.
+//! Lists the values of many shards in key order, by a k-way merge. The cost of a page does not
+//! depend on the total number of values.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -11,14 +11,14 @@ use super::store::{ShardStore, StoreError};
 use crate::wire::shards::{ShardId, ShardSet, StateKey};
 use crate::wire::state::{ListValues, ListedValue, MAX_LISTED};
 
-/// Values that are read from a shard at once beyond its part of the page.
+/// How many values are read from a shard at once, beyond its even share of the page.
 const SPARE: usize = 8;
 
-/// Values, and of which shards.
+/// A page of values, and the shards that it covers.
 pub type ValuePage = (Vec<ListedValue>, ShardSet);
 
 impl ShardDriver {
-    /// Lists values of the shards that this node serves, on another thread.
+    /// Lists values on the shards that this node serves, on a blocking thread.
     pub(super) fn list(&self, list: ListValues, reply: oneshot::Sender<ValuePage>) {
         let list = ListValues { most: list.most.min(MAX_LISTED), ..list };
         self.list_served(reply, move |store, shards| {
@@ -26,8 +26,8 @@ impl ShardDriver {
         });
     }
 
-    /// Lists entries of the shards that this node serves, on another thread. The reply names the
-    /// shards for which it is complete.
+    /// Runs a listing over the shards that this node serves, on a blocking thread. The reply
+    /// includes the set of shards for which it is complete.
     pub(super) fn list_served<T: Send + 'static>(
         &self,
         reply: oneshot::Sender<(Vec<T>, ShardSet)>,
@@ -40,26 +40,25 @@ impl ShardDriver {
         self.runtime.spawn_blocking(move || {
             let shards: Vec<ShardId> = served.iter().map(|(shard, _)| *shard).collect();
             let listed = list(&store, &shards);
-            // The owners may have changed since the list was begun.
+            // The primaries may have changed during the listing.
             let still = served.iter().filter(|(shard, epoch)| {
                 shared.serving(*shard) == *epoch && consensus.owns(*shard, *epoch)
             });
             let covered = still.map(|(shard, _)| *shard).collect();
-            // A failed listing covers no shard. Sending fails only if nobody waits any more.
+            // A failed listing covers no shard. Sending fails only if the requester has gone.
             let _ = reply.send(listed.map(|listed| (listed, covered)).unwrap_or_default());
         });
     }
 }
 
-/// Values that were read from one shard and are not in the page yet.
+/// The values that were read from one shard but are not yet in the page.
 struct ShardListing {
     shard: ShardId,
     some: VecDeque<ListedValue>,
-    /// Whether the shard has no more values.
     last: bool,
 }
 
-/// The first values of all shards, merged.
+/// Merges the shards' values into one page.
 fn merge(
     shards: &[ShardId],
     list: ListValues,
@@ -79,8 +78,8 @@ fn merge(
     while page.len() < most
         && let Some(Reverse((_, at))) = next.pop()
     {
-        let Some(of) = all.get_mut(at) else { continue };
-        let Some(listed) = of.some.pop_front() else { continue };
+        let of = &mut all[at];
+        let listed = of.some.pop_front().expect("a shard in the heap should have a buffered value");
         if of.some.is_empty() && !of.last {
             list.after = Some(listed.key.clone());
             of.some = take(of.shard, &list)?.into();
@@ -103,7 +102,8 @@ mod tests {
         ListedValue { key, stat: ValueStat { version, len: 1, appended: 0, token: 0 } }
     }
 
-    /// Pages of so many values, over shards that hold them as they come, or one after the other.
+    /// Lists `count` values that are interleaved or contiguous across the shards. Returns the
+    /// values, the number of pages and the number of values read.
     fn pages(count: u32, most: u32, spread: bool) -> (Vec<ListedValue>, usize, usize) {
         let shards: Vec<ShardId> = (0..128).map(ShardId).collect();
         let mut of: Vec<Vec<ListedValue>> = vec![Vec::new(); 128];

@@ -1,17 +1,31 @@
-//! State: values of bytes, named by (user, key), shared through memory on a node and kept by
-//! replicated owners across nodes.
+//! Shared state: byte values named by user and key, cached in memory on each node and replicated
+//! across nodes.
 //!
-//! Two tiers. *Global*: a key belongs to one of [`SHARDS`](crate::wire::shards::SHARDS) shards; a
-//! shard has an owner, and backups that have every acknowledged write. *Local*: at most one copy of
-//! a value per node, in memory that all instances which use it have mapped.
+//! The state has two tiers. In the *global* tier, each key belongs to one of
+//! [`SHARDS`](crate::wire::shards::SHARDS) shards. A shard has a primary (its "owner" in the API)
+//! and followers that store every acknowledged write. In the *local* tier, a node caches a value at
+//! most once, in memory that is mapped into every instance that uses it.
 //!
 //! ```text
-//! function ─▶ local (memory) ─▶ client ─┬─▶ driver: replica (decides), store (log, values)
-//! gateway ──────────────────▶ (Global)  └─▶ net ─▶ serve ─▶ driver of the owner
+//! function ─▶ local ─▶ client ─┬─▶ driver: replica (protocol), store (log and values)
+//! gateway ───────────▶         └─▶ net ─▶ serve ─▶ driver of the primary
 //! ```
-//! `replica` and `values` are pure; `driver` is the one thread that does what they want, and `actor`
-//! starts it again when it fails. Running calls use values through the traits in [`access`], and
-//! durable calls are stored through `rows`.
+//!
+//! `replica` and `values` are pure state machines. One thread, the `driver`, performs their
+//! effects, and `actor` restarts it if it panics. Running calls use values through the traits in
+//! [`access`].
+//!
+//! | Modules | Purpose |
+//! |---|---|
+//! | `local` | Cached values, change detection, pushes, pulls and local locks |
+//! | `global`, `client`, `write_ids`, `grants` | The interface and the client of the global tier |
+//! | `stream`, `overview` | Large values and listings, for the gateway |
+//! | `serve`, `primary_ops`, `pending_ops` | Operations at the primary |
+//! | `read_leases`, `quota`, `listing` | Read leases, user quotas and listings at the primary |
+//! | `driver`, `effects`, `apply`, `rebuild` | The driver thread |
+//! | `outbound`, `own_writes` | Replication messages |
+//! | `rows`, `row_ops` | Storage of durable calls |
+//! | `trees`, `tree_log`, `tree_sweep`, `content_cache` | Storage of file trees |
 
 pub mod access;
 mod actor;

@@ -1,26 +1,27 @@
-//! Batches the messages between copies: what all shards of a node send to another node in one round
-//! is packed into as few frames as possible.
+//! Batches replication messages. The messages that all shards send to one node in a round are
+//! packed into as few frames as possible.
 
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 
 use crate::id::NodeId;
+use crate::plural::counted;
 use crate::wire::MalformedMessage;
 use crate::wire::replicas::{
     MAX_BATCH, MAX_BODY, MAX_RECORDS, ReplicaBatch, ReplicaMessage, ReplicaMessageKind,
 };
 
-/// Most bytes beside one batch. A message with more is sent alone, without copying its bytes.
+/// The maximum payload of a batch. A larger message is sent alone, without copying its payload.
 const BYTES: usize = 64 << 10;
 
-/// What is to be sent, by node.
+/// The queued messages for each node.
 #[derive(Default)]
 pub struct Outbound {
     to: BTreeMap<NodeId, Vec<(ReplicaMessage, Bytes)>>,
 }
 
-/// Messages that are sent together.
+/// A frame that is being filled.
 #[derive(Default)]
 struct OpenFrame {
     batch: ReplicaBatch,
@@ -30,12 +31,11 @@ struct OpenFrame {
 }
 
 impl Outbound {
-    /// Puts a message behind those before.
     pub fn put(&mut self, to: NodeId, message: ReplicaMessage, body: Bytes) {
         self.to.entry(to).or_default().push((message, body));
     }
 
-    /// Sends all that was put.
+    /// Sends all queued messages, in order.
     pub fn send(&mut self, mut send: impl FnMut(NodeId, &ReplicaBatch, Bytes)) {
         for (to, all) in &mut self.to {
             let mut open = OpenFrame::default();
@@ -95,15 +95,17 @@ fn records(message: &ReplicaMessage) -> usize {
     }
 }
 
-/// Splits the bytes of a batch among its messages.
+/// Splits the body of a batch among its messages.
 pub fn cut(
     batch: ReplicaBatch,
     body: &Bytes,
 ) -> Result<Vec<(ReplicaMessage, Bytes)>, MalformedMessage> {
-    let bad = |why: String| MalformedMessage { what: "messages between copies", why };
+    let bad = |why: String| MalformedMessage { what: "replication batch", why };
     let (count, lens) = (batch.all.len(), batch.lens.len());
     if count != lens || count > MAX_BATCH {
-        return Err(bad(format!("{count} of them, with {lens} lengths")));
+        return Err(bad(format!(
+            "the message count ({count}) is too high or differs from the length count ({lens})"
+        )));
     }
     let mut at = 0_usize;
     let mut cut = Vec::with_capacity(count);
@@ -111,13 +113,16 @@ pub fn cut(
         let len = len as usize;
         let end = at.saturating_add(len);
         if len > MAX_BODY || end > body.len() {
-            return Err(bad(format!("{len} bytes beside one, of {}", body.len())));
+            return Err(bad(format!(
+                "invalid payload length {len} in a body of length {}",
+                body.len()
+            )));
         }
         cut.push((message, body.slice(at..end)));
         at = end;
     }
     if at != body.len() {
-        return Err(bad(format!("{} bytes are left over", body.len() - at)));
+        return Err(bad(format!("{} after the last payload", counted(body.len() - at, "byte"))));
     }
     Ok(cut)
 }
@@ -140,7 +145,7 @@ mod tests {
         ReplicaMessage { what, ..ack(1) }
     }
 
-    /// The sizes of the batches that these make, and that they come out as they went in.
+    /// Checks that the messages survive batching, and returns the size of each batch.
     fn through(messages: Vec<(ReplicaMessage, Bytes)>) -> Vec<usize> {
         let (mut post, mut sizes, mut out) = (Outbound::default(), Vec::new(), Vec::new());
         for (message, body) in messages.clone() {
@@ -152,7 +157,7 @@ mod tests {
             out.extend(cut(batch.clone(), &body).unwrap());
         });
         assert_eq!(out, messages);
-        post.send(|_, _, _| panic!("it was sent"));
+        post.send(|_, _, _| panic!("the queue should be empty"));
         sizes
     }
 
@@ -176,7 +181,7 @@ mod tests {
         assert_eq!(through(some), [1, 1, 1]);
         let mut post = Outbound::default();
         post.put(NodeId(1), append(1), long.clone());
-        post.send(|_, _, body| assert_eq!(body.as_ptr(), long.as_ptr(), "it was copied"));
+        post.send(|_, _, body| assert_eq!(body.as_ptr(), long.as_ptr(), "the payload was copied"));
     }
 
     #[test]

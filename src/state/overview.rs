@@ -1,5 +1,4 @@
-//! An overview of the cluster's state for people: the values, and who holds copies, shards and
-//! locks.
+//! Cluster-wide views of the state for operators: values, caches, shards and locks.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,18 +13,17 @@ use crate::id::NodeId;
 use crate::wire::shards::{SHARDS, ShardEntry, ShardId, StateKey};
 use crate::wire::state::{ListValues, ListedValue};
 
-/// How long a list waits for shards that are not served, and between looks.
+/// How long a listing waits for shards that are not being served.
 const SOON: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(50);
-/// Most locks that are shown.
+/// The maximum number of locks in a listing.
 const MAX_LOCKS: usize = 50_000;
 
-/// A node's copy of a value in memory.
+/// A value's presence in the cache of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeCopy {
-    /// Where.
     pub node: NodeId,
-    /// Bytes that are in memory.
+    /// Resident bytes.
     pub bytes: u64,
     /// Whether a running function has it mapped.
     pub mapped: bool,
@@ -34,26 +32,25 @@ pub struct NodeCopy {
 /// All shards, in order.
 pub type ShardRows = Vec<(ShardId, Arc<ShardEntry>)>;
 
-/// What is known of the state of the cluster.
 pub trait StateOverview: Send + Sync + 'static {
-    /// Values, in order of their names, of all shards or an error.
+    /// Lists values in key order. Fails unless every shard is covered.
     fn list(
         &self,
         list: ListValues,
         by: Instant,
     ) -> BoxFuture<'_, Result<Vec<ListedValue>, StateError>>;
 
-    /// Copies in the memory of nodes, of those that answer in time.
+    /// Lists the nodes that cache a value. Nodes that do not reply in time are omitted.
     fn copies(&self, key: Arc<StateKey>, by: Instant) -> BoxFuture<'_, Vec<NodeCopy>>;
 
-    /// The table of shards, in order; empty until they are founded.
+    /// The shard table, which is empty until it is initialised.
     fn shards(&self, by: Instant) -> BoxFuture<'_, Result<ShardRows, StateError>>;
 
-    /// Global locks, in order of their keys.
+    /// Lists the global locks in key order.
     fn locks(&self, by: Instant) -> BoxFuture<'_, Result<Vec<LockSnapshot>, StateError>>;
 }
 
-/// The overview of a node, which asks the others.
+/// Implements [`StateOverview`] by querying the other nodes.
 #[derive(Clone)]
 pub struct NodeOverview {
     state: State,
@@ -61,13 +58,11 @@ pub struct NodeOverview {
 }
 
 impl NodeOverview {
-    /// An overview from these components.
     pub fn new(state: State, consensus: Consensus) -> Self {
         Self { state, consensus }
     }
 
-    /// Waits until this node knows all that was agreed on. Without a majority its view would be
-    /// outdated.
+    /// Waits for a Raft read barrier. Without a majority, this node's view might be stale.
     async fn catch_up(&self, what: &str, by: Instant) -> Result<(), StateError> {
         let known = self.consensus.read_barrier(by).await;
         known.map(drop).map_err(|error| StateError::Unavailable(format!("{what}: {error}")))
@@ -81,7 +76,7 @@ impl StateOverview for NodeOverview {
         by: Instant,
     ) -> BoxFuture<'_, Result<Vec<ListedValue>, StateError>> {
         Box::pin(async move {
-            // After a start or a change of owners, some shards are served only a moment later.
+            // After a start or a failover, some shards are served only a moment later.
             let soon = by.min(Instant::now() + SOON);
             loop {
                 let (values, served) = self.state.list(list.clone(), by).await;
@@ -104,26 +99,26 @@ impl StateOverview for NodeOverview {
 
     fn shards(&self, by: Instant) -> BoxFuture<'_, Result<ShardRows, StateError>> {
         Box::pin(async move {
-            self.catch_up("the shards", by).await?;
+            self.catch_up("failed to list shards", by).await?;
             Ok(self.consensus.shards().iter().map(|(id, shard)| (id, shard.clone())).collect())
         })
     }
 
     fn locks(&self, by: Instant) -> BoxFuture<'_, Result<Vec<LockSnapshot>, StateError>> {
         Box::pin(async move {
-            self.catch_up("the locks", by).await?;
+            self.catch_up("failed to list locks", by).await?;
             let locks = self.consensus.locks(MAX_LOCKS, by).await;
-            locks.map_err(|error| StateError::Unavailable(format!("the locks: {error}")))
+            locks.map_err(|error| StateError::Unavailable(format!("failed to list locks: {error}")))
         })
     }
 }
 
-/// Fails if a list lacks shards: it would look complete.
+/// Fails if a listing lacks shards, because it would otherwise look complete.
 fn complete(served: u32) -> Result<(), StateError> {
     if served >= u32::from(SHARDS) {
         return Ok(());
     }
-    let why = format!("only {served} of {SHARDS} shards are served at the moment");
+    let why = format!("only {served} of {SHARDS} shards are available");
     Err(StateError::Unavailable(why))
 }
 

@@ -1,8 +1,8 @@
-//! A node that keeps a copy of the shard that it writes to is not sent its own bytes back. The owner
-//! leaves them out of the record, and the writer puts them in again. On three nodes that saves one of a
-//! push's three transfers.
+//! Avoids sending a write's payload back to the writing node when that node is a follower of the
+//! shard. The primary omits the payload from the record, and the writer restores it. On three
+//! nodes, this saves one of a push's three transfers.
 //!
-//! The copies know nothing of this: they see the whole record, or that a message was lost.
+//! The replicas are unaware of this: they see either the whole record or a lost message.
 
 use std::collections::HashMap;
 
@@ -15,22 +15,22 @@ use crate::wire::replicas::{LogPoint, RecordHead, ReplicaMessage, ReplicaMessage
 use crate::wire::shards::ShardId;
 use crate::wire::state::WriteId;
 
-/// Fewest bytes that are left out. Fewer travel in a packet or two, together with other records.
+/// A smaller payload is always sent, because it fits into a few packets with other records.
 const LONG: usize = 16 << 10;
 
-/// The bytes of this node's long writes that are not answered yet.
+/// The payloads of this node's large writes that are not yet acknowledged.
 #[derive(Default)]
 pub struct OwnWrites(Mutex<HashMap<(ShardId, WriteId), Bytes>>);
 
-/// The bytes of one write are kept until this is dropped.
+/// Retains the payload of one write until it is dropped.
 pub struct OwnWrite<'a>(&'a OwnWrites, (ShardId, WriteId));
 
-/// What an owner has left out: of each shard, the last such record for each node.
+/// The last record whose payload the primary omitted, for each shard and follower.
 #[derive(Default)]
 pub struct OmittedWrites(HashMap<(ShardId, NodeId), LogPoint>);
 
 impl OwnWrites {
-    /// Keeps the bytes of a write, if an owner may leave them out.
+    /// Retains the payload of a write, if it is large enough for the primary to omit.
     pub fn keep(&self, shard: ShardId, id: WriteId, bytes: &Bytes) -> Option<OwnWrite<'_>> {
         (bytes.len() >= LONG).then(|| {
             self.0.lock().insert((shard, id), bytes.clone());
@@ -38,8 +38,9 @@ impl OwnWrites {
         })
     }
 
-    /// The body of a message with what the owner left out. If the writer has given up meanwhile, the
-    /// message only says where the owner's log ends, so that the copy asks for the records at once.
+    /// Returns the body of a message with the omitted payload restored. If the write was cancelled
+    /// in the meantime, the message is reduced to the end of the primary's log, so that the replica
+    /// requests the records immediately.
     pub fn restore(&self, message: &mut ReplicaMessage, body: Bytes) -> Bytes {
         let ReplicaMessageKind::Append { prev, records, .. } = &mut message.what else {
             return body;
@@ -66,8 +67,9 @@ impl Drop for OwnWrite<'_> {
 }
 
 impl OmittedWrites {
-    /// The body of a message to a member of the in-sync set, without the bytes of its last record if that
-    /// node wrote them and still waits for the answer. A record that is sent again is whole.
+    /// Returns the body of a message to an in-sync replica. The payload of the last record is
+    /// omitted if that node wrote it and still awaits the reply. A retransmitted record is
+    /// complete.
     pub fn omit(&mut self, to: NodeId, message: &ReplicaMessage, body: Bytes) -> Bytes {
         let ReplicaMessageKind::Append { prev, records, commit, .. } = &message.what else {
             return body;
@@ -86,7 +88,7 @@ impl OmittedWrites {
     }
 }
 
-/// The last record of a message, and where it lies in the whole body.
+/// The last record of a message, and its byte range in the complete body.
 #[derive(Clone, Copy)]
 struct LastRecord {
     point: LogPoint,
@@ -102,7 +104,7 @@ impl LastRecord {
         Some(Self { point, start, end: start + last.len as usize })
     }
 
-    /// The write that it is of, and how many of that one's bytes the body has.
+    /// Returns the id of the record's write, and how many of its payload bytes are in `body`.
     fn write(&self, body: &Bytes) -> Option<(WriteId, usize)> {
         let record = body.slice_ref(body.get(self.start..)?);
         match ShardChangeRecord::decode(&record).ok()? {

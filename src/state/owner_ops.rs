@@ -1,4 +1,5 @@
-//! Operations at the owner of a shard: which are allowed, how they are decided, and which wait.
+//! Handles operations at the primary of a shard: admission and fencing, decisions, and retries of
+//! operations that must wait. Also runs the driver's periodic maintenance.
 
 use std::time::{Duration, Instant};
 
@@ -16,14 +17,14 @@ use crate::wire::locks::LockMode;
 use crate::wire::shards::{ShardEntry, ShardId};
 use crate::wire::state::{OpRefusal, OwnerAnswer, ValueOp};
 
-/// Longest wait until this node has applied the entry that granted a lock.
+/// How long to wait for this node to apply the Raft entry that granted a lock.
 const APPLY: Duration = Duration::from_secs(5);
-/// How long a write waits for a lock to be released before it is refused: the caller may know of
+/// How long a write waits for a lock to be released before it is rejected. The caller may learn of
 /// the release before this node does.
 const RELEASE: Duration = Duration::from_millis(300);
 
 impl ShardDriver {
-    /// Decides an operation, for the first time or again.
+    /// Admits, decides and executes an operation. Operations that had to wait return here.
     pub(super) fn ask(&mut self, job: OwnerOp, now: Instant) {
         let shard = job.ask.key.shard();
         let Some(epoch) = self.serves(shard) else {
@@ -53,15 +54,15 @@ impl ShardDriver {
         }
     }
 
-    /// The epoch in which this node may answer for a shard. This asks consensus too: the copy may
-    /// not know yet that another node took the shard over before this node got its session.
+    /// The epoch in which this node may reply for a shard. It also checks consensus, because the
+    /// replica may not know yet that another node took over before this node's session was opened.
     pub(super) fn serves(&self, shard: ShardId) -> Option<u64> {
         let epoch = self.copies.get(&shard)?.replica.serving()?;
         self.consensus.owns(shard, epoch).then_some(epoch)
     }
 
-    /// Whether the operation may be decided now. Returns `false` while this node does not know of
-    /// the lock yet.
+    /// Checks the operation's session and fencing token. Returns `false` if this node has not yet
+    /// applied the grant of its lock.
     fn admit(&self, job: &OwnerOp, epoch: u64) -> Result<bool, OpRefusal> {
         if let ValueOp::Write { id, .. } = &job.ask.op
             && self.is_over(id.session)
@@ -69,11 +70,11 @@ impl ShardDriver {
             if job.ask.proof.is_some() {
                 return Err(OpRefusal::LockLost);
             }
-            // The write was done before, or is under way, so its answer is available.
+            // The write is already logged or applied, so its reply is available.
             if self.store.knows(job.ask.key.shard(), id) {
                 return Ok(true);
             }
-            let why = "the session of the writing node is over";
+            let why = "the writing node's session has expired";
             return Err(OpRefusal::Unavailable(why.into()));
         }
         if let Some(proof) = job.ask.proof {
@@ -86,8 +87,8 @@ impl ShardDriver {
         }
         let locked = self.consensus.write_locked(&job.ask.key);
         let token = job.ask.proof.map(|proof| proof.token);
-        // Refused even if nobody took the lock since: a late write of a call that has ended must
-        // not overwrite what others wrote without a lock.
+        // Reject this even if the lock is now free: a delayed write from a terminated call must not
+        // overwrite what others have written without a lock.
         let wrote = job.ask.proof.filter(|proof| proof.mode == LockMode::Write);
         if wrote.is_some_and(|proof| locked != Some(proof.token)) {
             return Err(OpRefusal::LockLost);
@@ -103,12 +104,13 @@ impl ShardDriver {
         }
     }
 
-    /// Whether a session has ended, as far as this node knows.
+    /// Whether a session has expired, as far as this node knows.
     pub(super) fn is_over(&self, session: SessionId) -> bool {
         self.has_ended(session.node, session.opened)
     }
 
-    /// Whether the session of a node that this log index opened has ended, as far as this node knows.
+    /// Whether the node's session that was opened at this Raft index has ended, as far as this node
+    /// knows.
     pub(super) fn has_ended(&self, node: NodeId, opened: u64) -> bool {
         match self.consensus.session_of(node) {
             Some(newest) => newest > opened,
@@ -116,23 +118,23 @@ impl ShardDriver {
         }
     }
 
-    /// Decides the operation again when this node has applied the entry that granted its lock.
+    /// Retries the operation once this node has applied the entry that granted its lock.
     fn ask_later(&self, job: OwnerOp) {
         let Some(proof) = job.ask.proof else { return job.refuse(OpRefusal::NotOwner) };
         let (consensus, shared) = (self.consensus.clone(), self.shared.clone());
         self.runtime.spawn(async move {
             let until = job.deadline.min(Instant::now() + APPLY);
             if !consensus.wait_applied(proof.token, until).await {
-                let why = "the owner has not heard of the lock yet";
+                let why = "the primary has not yet applied the lock grant";
                 return job.refuse(OpRefusal::Unavailable(why.into()));
             }
             if let Err(ShardInput::Ask(job)) = shared.put(ShardInput::Ask(Box::new(job))) {
-                job.refuse(OpRefusal::Unavailable("the owner has too much to do".into()));
+                job.refuse(OpRefusal::Unavailable("the primary is overloaded".into()));
             }
         });
     }
 
-    /// Decides the operation again when the lock of its key is released, or after [`RELEASE`].
+    /// Retries the operation once its key is unlocked, or after [`LOCK_RELEASE_TIMEOUT`].
     fn ask_unlocked(&self, mut job: OwnerOp, now: Instant) {
         let until = *job.unlocked_by.get_or_insert(now + RELEASE);
         let (consensus, shared) = (self.consensus.clone(), self.shared.clone());
@@ -143,10 +145,10 @@ impl ShardDriver {
                     && applied.changed().await.is_ok()
                 {}
             };
-            // The operation checks the lock again in any case.
+            // The retry checks the lock again, whether or not this times out.
             let _ = tokio::time::timeout_at(until.into(), released).await;
             if let Err(ShardInput::Ask(job)) = shared.put(ShardInput::Ask(Box::new(job))) {
-                job.refuse(OpRefusal::Unavailable("the owner has too much to do".into()));
+                job.refuse(OpRefusal::Unavailable("the primary is overloaded".into()));
             }
         });
     }
@@ -158,7 +160,8 @@ impl ShardDriver {
         epoch: u64,
         now: Instant,
     ) -> Result<OpDecision, StoreError> {
-        let seq = self.copies.get(&shard).map_or(1, |copy| copy.replica.next_seq());
+        let copy = self.copies.get(&shard).expect("a served shard should have a replica");
+        let seq = copy.replica.next_seq();
         let (room, staging) = match job.ask.op {
             ValueOp::Write { .. } => self.room(&job.ask.key.user, now),
             ValueOp::Row(ref asked) if !asked.op.reads() => self.room(&asked.user, now),
@@ -177,14 +180,14 @@ impl ShardDriver {
 
     fn decided(&mut self, shard: ShardId, job: OwnerOp, decision: OpDecision, now: Instant) {
         match decision {
-            // If it were logged all the same, the copy would fail, and nobody could read.
+            // Logging the record anyway would fail the replica, and reads with it.
             OpDecision::Append(_) | OpDecision::Fence(_)
                 if !self.store.has_log_space(job.body.len() as u64) =>
             {
                 job.refuse(OpRefusal::NoSpace);
             }
             OpDecision::Answer(answer) => {
-                // The shard may have changed its owner since the first check.
+                // The primary may have changed since the first check.
                 match self.serves(shard) {
                     Some(_) => self.answer(job, answer, now),
                     None => job.refuse(OpRefusal::NotOwner),
@@ -207,7 +210,8 @@ impl ShardDriver {
         }
     }
 
-    /// Answers, or decides again later: others may rely on it that nobody hears of this yet.
+    /// Sends the reply, unless it would reveal a new version during a read lease. In that case the
+    /// operation is retried when the lease expires. A watch is granted a lease.
     pub(super) fn answer(&mut self, job: OwnerOp, answer: OwnerAnswer, now: Instant) {
         let (version, node) = match (&answer, &job.ask.op) {
             (OwnerAnswer::Written(written), ValueOp::Write { id, .. }) => {
@@ -229,13 +233,12 @@ impl ShardDriver {
         }
     }
 
-    /// Decides the operation again at this time.
     fn ask_at(&self, at: Instant, job: OwnerOp) {
         let shared = self.shared.clone();
         self.runtime.spawn(async move {
             tokio::time::sleep_until(at.into()).await;
             if let Err(ShardInput::Ask(job)) = shared.put(ShardInput::Ask(Box::new(job))) {
-                job.refuse(OpRefusal::Unavailable("the owner has too much to do".into()));
+                job.refuse(OpRefusal::Unavailable("the primary is overloaded".into()));
             }
         });
     }
@@ -246,7 +249,7 @@ impl ShardDriver {
         copy.jobs.block(job);
     }
 
-    /// Reads on another thread, and checks afterwards that this node still owns the shard.
+    /// Reads on a blocking thread, and then checks that this node is still the primary.
     fn read(&self, shard: ShardId, job: OwnerOp, plan: ReadPlan) {
         let (store, shared) = (self.store.clone(), self.shared.clone());
         let consensus = self.consensus.clone();
@@ -265,7 +268,8 @@ impl ShardDriver {
         });
     }
 
-    /// Gives up what is overdue, and makes checkpoints.
+    /// Expires rows and staged bytes, retries replicas that ran out of space, and starts
+    /// checkpoints.
     pub(super) fn tidy(&mut self, now: Instant) {
         self.tidy_rows(now);
         let served: Vec<ShardId> =
@@ -297,7 +301,6 @@ impl ShardDriver {
         self.checkpoint(now);
     }
 
-    /// Updates the gauges.
     fn show(&self) {
         let mine: Vec<_> = self
             .copies
@@ -319,7 +322,7 @@ impl ShardDriver {
 
     fn checkpoint(&mut self, now: Instant) {
         let due = now.saturating_duration_since(self.checkpointed) >= super::driver::CHECKPOINT;
-        // A checkpoint frees the space of removed values.
+        // A checkpoint frees the space of deleted values.
         let wanted = due || self.store.wants_checkpoint() || !self.store.has_space(0);
         if self.failed.is_some() || self.checkpointing || !wanted {
             return;
@@ -334,8 +337,8 @@ impl ShardDriver {
         });
     }
 
-    /// A checkpoint is made.
     pub(super) fn checkpointed(&mut self, done: super::driver::CheckpointOutcome, now: Instant) {
+        debug_assert!(self.checkpointing, "finished a checkpoint that was not started");
         self.checkpointing = false;
         match done {
             Ok((compacted, failed)) => {
@@ -350,22 +353,24 @@ impl ShardDriver {
                     }
                 }
             }
-            // Nothing is lost: the log has everything, and the next checkpoint comes soon.
-            Err(StoreError::Full) => tracing::warn!("the disk is full: the log stays as it is"),
+            // Nothing is lost: the log has every record, and the checkpoint is retried soon.
+            Err(StoreError::Full) => {
+                tracing::warn!("failed to write a checkpoint: the disk is full; the log is kept")
+            }
             Err(error) => self.copy_failed(ShardId(0), &error, now),
         }
     }
 
-    /// Reading found that a copy is damaged.
+    /// Handles corruption that a read has found.
     pub(super) fn damaged(&mut self, shard: ShardId, error: &StoreError, now: Instant) {
-        // The copy may have been made again since.
+        // The replica may have been rebuilt since the read.
         if self.store.opened(shard).is_ok_and(|opened| opened.damage.is_some()) {
             self.copy_failed(shard, error, now);
         }
     }
 }
 
-/// Whether an operation may log something.
+/// Whether an operation may append to the log.
 fn changes(op: &ValueOp) -> bool {
     match op {
         ValueOp::Write { .. } => true,

@@ -1,4 +1,4 @@
-//! Operations that this owner has not answered yet.
+//! Operations that the primary has not yet replied to.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -10,47 +10,39 @@ use super::replica::WriteTicket;
 use crate::net::Replier;
 use crate::wire::state::{NodeAnswer, OpRefusal, OwnerAnswer, OwnerRequest, WriteOutcome};
 
-/// Operations of one shard that wait at most; more are refused.
+/// The maximum number of waiting operations per shard. Further ones are rejected.
 const MAX_WAITING: usize = 16_384;
 
-/// Where an answer goes.
 pub enum AnswerTarget {
-    /// A call of this node.
+    /// A caller on this node.
     Here(oneshot::Sender<(OwnerAnswer, Bytes)>),
-    /// A peer, which may have only so many questions open.
+    /// Another node. The permit limits the number of peer requests in flight.
     Peer { reply: Replier, _admitted: OwnedSemaphorePermit },
 }
 
-/// One operation.
 pub struct OwnerOp {
-    /// What is asked.
     pub ask: OwnerRequest,
-    /// The bytes beside it.
     pub body: Bytes,
-    /// It is given up then.
     pub deadline: Instant,
-    /// The key is locked: the operation is refused if it still is by then.
+    /// Set if the key is locked. The operation is rejected if the key is still locked at this time.
     pub unlocked_by: Option<Instant>,
     asker: AnswerTarget,
 }
 
 impl OwnerOp {
-    /// An operation, to be answered at once or later.
     pub fn new(ask: OwnerRequest, body: Bytes, deadline: Instant, asker: AnswerTarget) -> Self {
         let told = Instant::now() + Duration::from_millis(u64::from(ask.wait_ms));
         Self { ask, body, deadline: deadline.min(told), unlocked_by: None, asker }
     }
 
-    /// Answers it.
     pub fn answer(self, answer: OwnerAnswer, bytes: Bytes) {
         match self.asker {
-            // Nobody waits when the asking call has ended.
+            // Sending fails only if the caller has terminated.
             AnswerTarget::Here(reply) => drop(reply.send((answer, bytes))),
             AnswerTarget::Peer { reply, .. } => reply.send(&NodeAnswer::Answer(answer), bytes),
         }
     }
 
-    /// Refuses it.
     pub fn refuse(self, refusal: OpRefusal) {
         self.answer(OwnerAnswer::Refused(refusal), Bytes::new());
     }
@@ -63,36 +55,36 @@ impl OwnerOp {
 
 /// What to do when a record is committed or lost.
 pub enum OnceLogged {
-    /// Answer the write of the record.
+    /// Reply to the write that produced the record.
     Write(OwnerOp),
     /// Decide the operation again.
     Again(OwnerOp),
-    /// Nothing.
+    /// The primary logged the record for its own maintenance.
     Own,
 }
 
-/// The operations of one shard.
+/// The pending operations of one shard.
 #[derive(Default)]
 pub struct OwnerOps {
     last: WriteTicket,
     logged: HashMap<WriteTicket, OnceLogged>,
-    /// By the record that each waits for.
+    /// Operations that wait for a record to be applied, by its sequence number.
     after: BTreeMap<u64, Vec<OwnerOp>>,
-    /// Operations that wait because too much is under way.
+    /// Operations that wait because too many writes are in flight (backpressure).
     blocked: VecDeque<OwnerOp>,
+    /// The number of operations in `by_record` and `blocked`.
     waiting: usize,
     answers: HashMap<u64, WriteOutcome>,
 }
 
 impl OwnerOps {
-    /// A ticket for a record.
     pub fn ticket(&mut self, logged: OnceLogged) -> WriteTicket {
         self.last += 1;
         self.logged.insert(self.last, logged);
         self.last
     }
 
-    /// Takes back the ticket of a record that was not logged.
+    /// Cancels the ticket of a record that was not logged, and returns its operation.
     pub fn untake(&mut self, ticket: WriteTicket) -> Option<OwnerOp> {
         match self.logged.remove(&ticket)? {
             OnceLogged::Write(job) | OnceLogged::Again(job) => Some(job),
@@ -100,21 +92,23 @@ impl OwnerOps {
         }
     }
 
-    /// The operation waits for a record.
+    /// Parks an operation until record `seq` is applied.
     pub fn wait_for(&mut self, seq: u64, job: OwnerOp) {
         if self.has_room() {
             self.after.entry(seq).or_default().push(job);
         } else {
-            job.refuse(OpRefusal::Unavailable("too many operations wait for others".into()));
+            job.refuse(OpRefusal::Unavailable(
+                "too many operations are waiting for earlier writes".into(),
+            ));
         }
     }
 
-    /// The operation waits until less is under way.
+    /// Parks an operation until fewer writes are in flight.
     pub fn block(&mut self, job: OwnerOp) {
         if self.has_room() {
             self.blocked.push_back(job);
         } else {
-            job.refuse(OpRefusal::Unavailable("too many writes wait for the disks".into()));
+            job.refuse(OpRefusal::Unavailable("too many writes are waiting for the disks".into()));
         }
     }
 
@@ -124,19 +118,19 @@ impl OwnerOps {
         room
     }
 
-    /// Whether operations wait until less is under way: then others must wait behind them.
+    /// Whether any operations are blocked. New writes must queue behind them.
     pub fn is_blocked(&self) -> bool {
         !self.blocked.is_empty()
     }
 
-    /// A write was applied, with this answer.
+    /// Keeps the outcome of an applied write until its ticket is settled.
     pub fn applied(&mut self, seq: u64, written: WriteOutcome) {
         if !self.logged.is_empty() {
             self.answers.insert(seq, written);
         }
     }
 
-    /// The operations that waited for records up to this one, but for one of those.
+    /// Takes the operations that waited for records up to `through`, other than record `except`.
     pub fn released(&mut self, through: u64, but: Option<u64>) -> Vec<OwnerOp> {
         let later = self.after.split_off(&(through + 1));
         let mut released = std::mem::replace(&mut self.after, later);
@@ -148,13 +142,12 @@ impl OwnerOps {
         jobs
     }
 
-    /// Those that were blocked, in order.
     pub fn unblocked(&mut self) -> VecDeque<OwnerOp> {
         self.waiting -= self.blocked.len();
         std::mem::take(&mut self.blocked)
     }
 
-    /// A record is settled: what was to be done, and the answer if it was a write.
+    /// Takes the action for a settled record, and its outcome if it was a write.
     pub fn settled(
         &mut self,
         ticket: WriteTicket,
@@ -164,7 +157,7 @@ impl OwnerOps {
         Some((self.logged.remove(&ticket)?, written))
     }
 
-    /// Refuses operations whose deadline has passed.
+    /// Rejects the operations whose deadline has passed or whose caller has gone.
     pub fn give_up(&mut self, now: Instant) {
         let before = self.waiting;
         for jobs in self.after.values_mut() {
@@ -180,17 +173,23 @@ impl OwnerOps {
         self.waiting -= over.len();
         self.blocked = rest;
         over.into_iter().for_each(late);
+        debug_assert_eq!(
+            self.waiting,
+            self.blocked.len() + self.after.values().map(Vec::len).sum::<usize>(),
+            "the count of waiting operations should match the queues"
+        );
     }
 
-    /// Refuses all operations, when another node owns the shard.
+    /// Rejects all waiting operations, because this node no longer serves the shard.
     pub fn refuse_all(&mut self) {
         let all = self.released(u64::MAX - 1, None);
         all.into_iter().chain(self.unblocked()).for_each(|job| job.refuse(OpRefusal::NotOwner));
         self.answers.clear();
+        debug_assert_eq!(self.waiting, 0, "no operation should be left waiting");
     }
 }
 
 fn late(job: OwnerOp) {
-    let why = "the write before it did not become durable in time on enough nodes";
+    let why = "timed out waiting for an earlier write to become durable on enough nodes";
     job.refuse(OpRefusal::Unavailable(why.into()));
 }

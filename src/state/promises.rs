@@ -1,5 +1,26 @@
-//! What the owner of shards has promised to nodes that watch a value: that for a moment nobody hears of a newer
-//! version. Then they need not ask each time. Pure.
+//! Read leases on the logs of file trees, which let a node open files without a round trip to the
+//! log's primary. This is a pure state machine.
+//!
+//! The protocol is that of Gray and Cheriton's leases, on which NFSv4 read delegations also build.
+//! A node that watches a value receives its version with a lease. For the next [`PROMISE`], no
+//! other node is told of a newer version, so the holder can treat its own as the latest.
+//!
+//! It differs from its ancestors in three ways:
+//! - Leases are never recalled. They last only milliseconds, so the primary waits for them to
+//!   expire.
+//! - A conflicting write is committed immediately. Only the replies that would reveal its version
+//!   are delayed: its acknowledgement, and those to stats and watches.
+//! - A sole holder does not wait for its own lease, because it knows of its own writes.
+//!
+//! Why this is safe:
+//! - The holder measures a lease from before it sends the request. The primary measures it from the
+//!   grant, and adds [`CLOCK_MARGIN`]. The lease therefore expires at the holder first, provided
+//!   that the clocks run at about the same rate. They need not be synchronised.
+//! - A write is not acknowledged while another node has a lease on an older version, so a holder
+//!   never misses an acknowledged write.
+//! - Leases are kept only in memory. A new primary does not know which ones its predecessor
+//!   granted, so it withholds all such replies for one lease duration, like the grace period of
+//!   NFSv4.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -8,16 +29,15 @@ use crate::id::NodeId;
 use crate::wire::shards::{ShardId, StateKey};
 use crate::wire::state::{PROMISE, ValueVersion};
 
-/// A promise is kept for so much longer than it is relied on.
+/// The primary honours a lease for this much longer than its holder relies on it.
 const MARGIN: Duration = Duration::from_millis(1);
 
-/// Promises that were made on this node.
+/// The leases that this node has granted.
 #[derive(Debug, Default)]
 pub struct VersionPromises {
     made: HashMap<StateKey, VersionPromise>,
-    /// The same, in the order in which they end.
     ends: VecDeque<(Instant, StateKey)>,
-    /// Until then promises of the owner before may last.
+    /// For each shard, the time until which leases of the previous primary may be valid.
     before: HashMap<ShardId, Instant>,
 }
 
@@ -25,17 +45,17 @@ pub struct VersionPromises {
 struct VersionPromise {
     version: ValueVersion,
     until: Instant,
-    /// To whom; `None`: to several nodes.
+    /// `None` if several nodes hold the lease.
     to: Option<NodeId>,
 }
 
 impl VersionPromises {
-    /// This node begins to serve a shard.
+    /// Called when this node starts to serve a shard.
     pub fn begin(&mut self, shard: ShardId, now: Instant) {
         self.before.insert(shard, now + PROMISE + MARGIN);
     }
 
-    /// Promises a node that nobody hears of a newer version.
+    /// Grants a lease on this version, and removes expired leases.
     pub fn make(&mut self, key: &StateKey, version: ValueVersion, to: NodeId, now: Instant) {
         while self.ends.front().is_some_and(|(until, _)| *until <= now) {
             let Some((_, key)) = self.ends.pop_front() else { break };
@@ -50,8 +70,8 @@ impl VersionPromises {
         self.ends.push_back((until, key.clone()));
     }
 
-    /// Until when a node must not hear that a value of files has this version; `None` if it may. Who alone has the
-    /// promise knows of its own writes.
+    /// Returns the time until which `node` must not be told that the value has this version, or
+    /// `None` if it may be told now. Only the values of file trees have leases.
     pub fn hold_back(
         &self,
         key: &StateKey,
@@ -85,15 +105,23 @@ mod tests {
         let (mut promises, now) = (VersionPromises::default(), Instant::now());
         let end = now + PROMISE + MARGIN;
         promises.make(&key, old, one, now);
-        assert_eq!(promises.hold_back(&key, old, Some(two), now), None, "it is the same");
-        assert_eq!(promises.hold_back(&key, new, Some(one), now), None, "it wrote that itself");
+        assert_eq!(promises.hold_back(&key, old, Some(two), now), None, "the version is unchanged");
+        assert_eq!(promises.hold_back(&key, new, Some(one), now), None, "the holder wrote it");
         assert_eq!(promises.hold_back(&key, new, Some(two), now), Some(end));
         assert_eq!(promises.hold_back(&key, new, None, now), Some(end));
         promises.make(&key, old, two, now + MS);
         assert_eq!(promises.hold_back(&key, new, Some(one), now), Some(end + MS));
-        assert_eq!(promises.hold_back(&key, new, Some(one), end + MS), None, "it is over");
+        assert_eq!(
+            promises.hold_back(&key, new, Some(one), end + MS),
+            None,
+            "the lease has expired"
+        );
         promises.make(&key, new, one, end + MS);
-        assert_eq!((promises.made.len(), promises.ends.len()), (1, 1), "what is over is forgotten");
+        assert_eq!(
+            (promises.made.len(), promises.ends.len()),
+            (1, 1),
+            "expired leases are removed"
+        );
         assert_eq!(promises.hold_back(&key, old, Some(one), end + MS), None);
     }
 
@@ -108,6 +136,10 @@ mod tests {
         assert_eq!(promises.hold_back(&key, version, None, now + PROMISE + MARGIN), None);
         let other = StateKey { key: "value".into(), ..key };
         promises.begin(other.shard(), now);
-        assert_eq!(promises.hold_back(&other, version, None, now), None, "nobody watches those");
+        assert_eq!(
+            promises.hold_back(&other, version, None, now),
+            None,
+            "other values have no leases"
+        );
     }
 }

@@ -1,7 +1,7 @@
-//! The quotas of users, for the whole cluster. Each owner of shards counts what its own shards
-//! hold, with every write that it decides, and exchanges the counts with the others once a second.
-//! So a user who writes to many owners within a second can exceed the quota by what those writes
-//! add.
+//! Cluster-wide user quotas. Each primary counts the usage on its own shards, updates it with every
+//! write that it decides, and exchanges the counts with the other primaries once a second. A user
+//! who writes to many primaries within one second can therefore exceed the quota by the size of
+//! those writes.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -20,45 +20,43 @@ use crate::net::{Net, ServiceId};
 use crate::wire::decode;
 use crate::wire::state::{MAX_USERS, NodeAnswer, NodeQuestion, OwnerRequest, ValueOp, WriteOp};
 
-/// Pause between exact counts of what is here. In between, writes are added.
+/// How often local usage is counted exactly. In between, writes are added to the last count.
 const LOOK: Duration = Duration::from_millis(200);
-/// Pause between questions to other nodes.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Most users whose counts on other nodes are kept.
+/// The maximum number of users whose usage is remembered for each other node.
 const MAX_KNOWN: usize = 100_000;
 
-/// Users who write here. The other nodes are asked for what they have.
+/// Users who have recently written to this node's shards, and whose usage must be exchanged.
 pub type QuotaUsers = Arc<Mutex<HashSet<String>>>;
 
-/// What users have.
+/// The storage used by each user.
 #[derive(Default)]
 pub struct UserUsage {
     /// On the shards that this node serves.
     here: HashMap<String, UsageHere>,
-    /// On those of other nodes, as of a moment ago.
+    /// On the shards of other nodes, as of the last exchange.
     elsewhere: HashMap<NodeId, HashMap<String, u64>>,
     writers: QuotaUsers,
 }
 
-/// What one has on the shards that this node serves.
+/// One user's usage on the shards that this node serves.
 struct UsageHere {
-    /// When that was counted.
     at: Instant,
-    /// In values, in bytes.
+    /// Bytes in values.
     used: u64,
-    /// Held back for pushes.
+    /// Bytes staged for pushes.
     staged: u64,
 }
 
 impl UserUsage {
-    /// Counts from now on, and adds users who write here to this set.
+    /// Users who write to this node's shards are added to `writers`.
     pub fn new(writers: QuotaUsers) -> Self {
         Self { writers, ..Self::default() }
     }
 }
 
 impl ShardDriver {
-    /// How many bytes more a user may have, and how many more may be held back for pushes.
+    /// Returns how many more bytes a user may store, and how many more the user may stage.
     pub(super) fn room(&mut self, user: &str, now: Instant) -> (u64, u64) {
         let known = self.usage.here.get(user);
         let known = known.filter(|here| now.saturating_duration_since(here.at) < LOOK);
@@ -77,14 +75,14 @@ impl ShardDriver {
         (left(used.saturating_add(elsewhere)), left(staged))
     }
 
-    /// A write with so many bytes beside it was decided.
+    /// Adds a write with a payload of `bytes` to its user's usage.
     pub(super) fn spend(&mut self, ask: &OwnerRequest, bytes: usize) {
         let (ValueOp::Write { write, .. }, user) = (&ask.op, &ask.key.user) else { return };
         let Some(here) = self.usage.here.get_mut(user) else { return };
         let bytes = bytes as u64 + KEY_COST;
         match write {
             WriteOp::Stage { .. } => here.staged = here.staged.saturating_add(bytes),
-            // Staged bytes become part of the value, and count for it from now on.
+            // Staged bytes move into the value or are dropped, so force a recount.
             WriteOp::Push(push) if push.staged.is_some() => drop(self.usage.here.remove(user)),
             WriteOp::Unstage { .. } => drop(self.usage.here.remove(user)),
             WriteOp::Delete { .. } | WriteOp::ClearAppended => {}
@@ -92,17 +90,19 @@ impl ShardDriver {
         }
     }
 
-    /// What a user has on the shards that this node serves, and what is held back there.
+    /// Counts a user's stored and staged bytes on the shards that this node serves.
     pub(super) fn used(&self, user: &str) -> (u64, u64) {
         let shards = self.copies.keys().filter(|shard| self.shared.serving(**shard) > 0);
-        let used = shards.map(|shard| self.store.usage(*shard, user).unwrap_or_default());
+        let used = shards.map(|shard| {
+            self.store.usage(*shard, user).expect("a hosted shard should have a valid id")
+        });
         used.fold((0, 0), |(used, staged), (more, more_staged)| {
             (used.saturating_add(more), staged.saturating_add(more_staged))
         })
     }
 
-    /// Notes what users have on another node. Older counts of other users are kept, so that a user
-    /// who comes back later is not treated as one without values.
+    /// Records users' usage on another node. Older counts for other users are kept, so that a user
+    /// who returns later is not assumed to have no values.
     pub(super) fn used_elsewhere(&mut self, node: NodeId, used: Vec<(String, u64)>, now: Instant) {
         let table = &self.table;
         self.usage.elsewhere.retain(|node, known| {
@@ -113,7 +113,7 @@ impl ShardDriver {
     }
 }
 
-/// Exchanges with the other nodes what the users who write here have.
+/// Periodically exchanges the usage of recent writers with the other primaries. Never returns.
 pub async fn follow(
     me: NodeId,
     net: Net,
@@ -140,7 +140,7 @@ pub async fn follow(
             async move {
                 let by = Instant::now() + PAUSE;
                 let reply = net.request(node, ServiceId::State, request, Bytes::new(), by).await;
-                let said = reply.ok().and_then(|reply| decode("what users have", &reply.head).ok());
+                let said = reply.ok().and_then(|reply| decode("usage reply", &reply.head).ok());
                 if let Some(NodeAnswer::Usage(used)) = said {
                     owners.tell(ShardInput::Elsewhere(node, users.into_iter().zip(used).collect()));
                 }
@@ -151,7 +151,8 @@ pub async fn follow(
 }
 
 impl OwnedShards {
-    /// What each of these users has on the shards that this node serves; none when it is too busy.
+    /// Each user's usage on the shards that this node serves, or `None` if the driver is
+    /// overloaded.
     pub async fn used(&self, users: Vec<String>) -> Option<Vec<u64>> {
         let (reply, answer) = oneshot::channel();
         self.try_tell(|| ShardInput::Usage(users, reply)).then_some(())?;

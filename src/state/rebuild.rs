@@ -1,6 +1,6 @@
-//! Copies that start again, are rebuilt from the owner's, or are not needed any more. Each costs an
-//! fsync, and often dozens of shards move together: those of one round share one fsync, and slow
-//! work is done by another thread, so that the node's other shards do not wait for it.
+//! Removes replicas and rebuilds them from their primary. Each step needs an fsync, and dozens of
+//! shards often move at once, so the steps of one round share an fsync. Slow work runs on a
+//! blocking thread, so that it does not delay the node's other shards.
 
 use std::time::Instant;
 
@@ -9,26 +9,25 @@ use super::replica::ReplicaEvent;
 use super::store::{RecordPoint, StoreError};
 use crate::wire::shards::ShardId;
 
-/// Which copies failed, or why all did.
+/// The replicas that failed, or an error that applies to all of them.
 pub type RebuildResult = Result<Vec<(ShardId, StoreError)>, StoreError>;
 
-/// What waits for the next fsync, and what is under way.
+/// The removals and rebuilds that are pending or in progress.
 #[derive(Default)]
 pub struct ReplicaRebuild {
-    /// To be wiped, since they are not needed any more.
+    /// Replicas to wipe because they are no longer needed.
     discarded: Vec<ShardId>,
-    /// To be rebuilt: the round of each, and the record up to which.
+    /// Replicas to rebuild, each with its round and the base record of the import.
     beginning: Vec<(ShardId, u64, RecordPoint)>,
-    /// Complete, and to be made durable.
+    /// Replicas that are fully imported and wait to be synced.
     whole: Vec<(ShardId, u64)>,
-    /// They are being made durable.
     finishing: Vec<(ShardId, u64)>,
-    /// Whether some are being made durable, even if they are not needed any more.
+    /// Whether a sync is running, even if all of its replicas have since been cancelled.
     busy: bool,
 }
 
 impl ReplicaRebuild {
-    /// Cancels all that was planned for a copy.
+    /// Cancels the rebuild of a replica.
     pub fn forget(&mut self, shard: ShardId) {
         self.beginning.retain(|(of, ..)| *of != shard);
         self.whole.retain(|(of, _)| *of != shard);
@@ -37,7 +36,7 @@ impl ReplicaRebuild {
 }
 
 impl ShardDriver {
-    /// Removes a copy that is not needed any more.
+    /// Removes a replica that is no longer needed.
     pub(super) fn discard(&mut self, shard: ShardId, now: Instant) {
         self.shared.set_serving(shard, 0);
         self.give_up_applying(shard, now);
@@ -47,18 +46,18 @@ impl ShardDriver {
         self.renewal.discarded.push(shard);
     }
 
-    /// Begins to make a copy equal to its owner's.
+    /// Queues the start of a rebuild from the primary.
     pub(super) fn import_begin(&mut self, shard: ShardId, round: u64, base: RecordPoint) {
         self.renewal.beginning.push((shard, round, base));
     }
 
-    /// Removes copies that are not needed any more, and begins to rebuild others.
+    /// Wipes the discarded replicas and starts the queued rebuilds.
     pub(super) fn renew(&mut self, now: Instant) {
         let discarded = std::mem::take(&mut self.renewal.discarded);
         if !discarded.is_empty()
             && let Err(error) = self.store.wipe_all(&discarded, false)
         {
-            tracing::warn!(%error, "copies that are not needed any more stay on disk");
+            tracing::warn!(%error, "failed to remove replicas that are no longer needed");
         }
         let beginning = std::mem::take(&mut self.renewal.beginning);
         if beginning.is_empty() {
@@ -72,7 +71,8 @@ impl ShardDriver {
         }
     }
 
-    /// A part was imported: passes on what the copy asks for next.
+    /// Handles the result of an import step, which is the next request or `None` once it is
+    /// complete.
     pub(super) fn imported(
         &mut self,
         shard: ShardId,
@@ -88,14 +88,16 @@ impl ShardDriver {
                 self.renewal.whole.push((shard, round));
                 self.finish();
             }
-            // It was started again meanwhile.
-            Err(StoreError::Misuse(why)) => tracing::warn!(%shard, why, "a difference is no use"),
+            // The import was restarted in the meantime.
+            Err(StoreError::Misuse(why)) => {
+                tracing::warn!(%shard, why, "ignored an unusable part of a replica import")
+            }
             Err(error) => self.copy_failed(shard, &error, now),
         }
     }
 
-    /// Makes complete copies durable. While others are being made durable, these wait for the next
-    /// turn.
+    /// Syncs the complete replicas to disk. If a sync is already running, they wait for the next
+    /// one.
     fn finish(&mut self) {
         if self.renewal.whole.is_empty() || self.renewal.busy {
             return;
@@ -111,8 +113,9 @@ impl ShardDriver {
         });
     }
 
-    /// Copies were made durable, except those that failed.
+    /// Reports the result of a sync to its replicas, and starts the next sync.
     pub(super) fn finished(&mut self, done: RebuildResult, now: Instant) {
+        debug_assert!(self.renewal.busy, "finished a sync that was not started");
         self.renewal.busy = false;
         let finishing = std::mem::take(&mut self.renewal.finishing);
         let failed = match done {

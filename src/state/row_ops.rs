@@ -1,4 +1,4 @@
-//! Accepted calls at the owner of their shard: answers with their bytes, lists, and what became old.
+//! The primary's side of rows, which store durable calls: replies, listings and expiry.
 
 use std::time::Instant;
 
@@ -12,16 +12,17 @@ use crate::wire::records::{CallRow, ListRows, MAX_ROWS, RowAnswer, RowChange};
 use crate::wire::shards::{ShardId, ShardSet};
 use crate::wire::state::{OpRefusal, OwnerAnswer};
 
-/// Most calls of a user, and of all, that each shard keeps: 262,144 and a million in the cluster. They take some 600 bytes
-/// of memory each. The oldest that ended go first.
+/// The maximum number of rows in each shard, per user and in total. Across the cluster, that is
+/// 262,144 and about a million. A row takes about 600 bytes of memory. The oldest completed calls
+/// are deleted first.
 const MOST_OF_USER: usize = 2_048;
 const MOST: usize = 8_192;
 
-/// Rows, and of which shards.
+/// A page of rows, and the shards that it covers.
 pub type RowPage = (Vec<CallRow>, ShardSet);
 
 impl ShardDriver {
-    /// Answers with bytes of an accepted call.
+    /// Sends a reply whose body is read from the stored input or output of a durable call.
     pub(super) fn answer_row(
         &mut self,
         shard: ShardId,
@@ -42,12 +43,12 @@ impl ShardDriver {
         }
     }
 
-    /// Forgets accepted calls that were kept long enough.
+    /// Deletes the rows that have expired or exceed the limits.
     pub(super) fn tidy_rows(&mut self, now: Instant) {
         self.change_rows(|rows| rows.overdue(now_us() / 1000, (MOST_OF_USER, MOST)), now);
     }
 
-    /// Forgets the calls and schedules of a removed user.
+    /// Deletes the calls and schedules of a removed user.
     pub(super) fn forget_rows(&mut self, user: &str, before_us: u64, now: Instant) {
         self.change_rows(|rows| rows.of_removed(user, before_us), now);
     }
@@ -64,7 +65,7 @@ impl ShardDriver {
         }
     }
 
-    /// Rows on the shards that this node serves, of calls that nobody answers for.
+    /// Finds the rows of calls that have no coordinator, on the shards that this node serves.
     pub(super) fn deserted(&self, most: usize, reply: oneshot::Sender<Vec<CallRow>>) {
         let is_over = |node, opened| self.has_ended(node, opened);
         let mut found = Vec::new();
@@ -76,11 +77,11 @@ impl ShardDriver {
                 break;
             }
         }
-        // Nobody waits when the asking task has ended.
+        // Sending fails only if the requester has gone.
         let _ = reply.send(found);
     }
 
-    /// Lists rows on the shards that this node serves, on another thread.
+    /// Lists rows on the shards that this node serves, on a blocking thread.
     pub(super) fn list_rows(&self, list: ListRows, reply: oneshot::Sender<RowPage>) {
         let list = ListRows { most: list.most.min(MAX_ROWS), ..list };
         self.list_served(reply, move |store, shards| {
@@ -95,12 +96,13 @@ impl ShardDriver {
 }
 
 impl super::driver::OwnedShards {
-    /// Forgets the rows of a user's requests before a time, on the shards that this node serves.
+    /// Deletes the rows of a user's requests before `before_us` from the shards that this node
+    /// serves.
     pub fn forget_rows(&self, user: &str, before_us: u64) {
         self.try_tell(|| super::driver::ShardInput::ForgetRows(user.to_owned(), before_us));
     }
 
-    /// Rows of calls that nobody answers for, on the shards that this node serves.
+    /// Finds the rows of calls that have no coordinator, on the shards that this node serves.
     pub async fn deserted(&self, most: usize) -> Vec<CallRow> {
         let (reply, answer) = oneshot::channel();
         let told = self.try_tell(|| super::driver::ShardInput::Deserted(most, reply));

@@ -18,7 +18,6 @@ use crate::wire::records::{CallRow, ListRows, RowAnswer, RowRequest, row_key};
 use crate::wire::shards::SHARDS;
 use crate::wire::state::{NodeAnswer, NodeQuestion, OwnerAnswer, ValueOp};
 
-/// Pause before an incomplete listing is repeated.
 const LIST_PAUSE: Duration = Duration::from_millis(100);
 
 impl State {
@@ -32,7 +31,7 @@ impl State {
         let to = Destination { key: Arc::new(row_key(request.call)), proof: None, deadline };
         match self.client().ask(&to, ValueOp::Row(Box::new(request)), body).await? {
             (OwnerAnswer::Row(answer), bytes) => Ok((*answer, bytes)),
-            _ => Err(StateError::Unavailable("the owner answered another question".into())),
+            _ => Err(StateError::Unavailable("the primary sent an unexpected reply".into())),
         }
     }
 
@@ -78,7 +77,7 @@ impl State {
             }
             let (request, none) = (NodeQuestion::Rows(list.clone()), Bytes::new());
             let reply = net.request(node, ServiceId::State, &request, none, deadline).await;
-            match decode("calls", &reply.ok()?.head).ok()? {
+            match decode("call listing", &reply.ok()?.head).ok()? {
                 NodeAnswer::Rows(rows, shards) => Some((rows, shards)),
                 _ => None,
             }

@@ -1,4 +1,4 @@
-//! Takes the requests of peers to owners on this node, and the messages between copies.
+//! The network services of the state: requests from peers, and replication messages.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,12 +16,11 @@ use crate::wire::replicas::ReplicaBatch;
 use crate::wire::state::{MAX_PIECE, MAX_USERS, NodeAnswer, NodeQuestion};
 use crate::wire::{MalformedMessage, decode};
 
-/// Most requests of peers that are handled at the same time; more are refused.
+/// Further requests from peers are rejected.
 const ADMITTED: usize = 8_192;
-/// Longest time for one request.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
-/// Answers the questions of other nodes to owners of shards.
+/// Serves other nodes' requests about this node's shards and cached values.
 pub struct OwnerService {
     owners: OwnedShards,
     local: LocalTier,
@@ -30,7 +29,6 @@ pub struct OwnerService {
 }
 
 impl OwnerService {
-    /// The service for this node's shards and local copies.
     pub fn new(owners: OwnedShards, local: LocalTier, runtime: Handle) -> Self {
         Self { owners, local, admitted: Arc::new(Semaphore::new(ADMITTED)), runtime }
     }
@@ -44,13 +42,13 @@ impl Inbound for OwnerService {
         body: Bytes,
         reply: Replier,
     ) -> Result<(), MalformedMessage> {
-        let request: NodeQuestion = decode("question to an owner", head)?;
+        let request: NodeQuestion = decode("state request", head)?;
         if body.len() > MAX_PIECE {
-            let why = format!("{} bytes beside it, and {MAX_PIECE} are allowed", body.len());
-            return Err(MalformedMessage { what: "question to an owner", why });
+            let why = format!("a body of {} bytes exceeds the limit of {MAX_PIECE}", body.len());
+            return Err(MalformedMessage { what: "state request", why });
         }
         let Ok(admitted) = self.admitted.clone().try_acquire_owned() else {
-            reply.fail("the owner has too much to do");
+            reply.fail("the primary is overloaded");
             return Ok(());
         };
         match request {
@@ -66,7 +64,7 @@ impl Inbound for OwnerService {
                         Some((values, shards)) => {
                             reply.send(&NodeAnswer::Listed { values, shards }, Bytes::new());
                         }
-                        None => reply.fail("the owner has too much to do"),
+                        None => reply.fail("the primary is overloaded"),
                     }
                 });
             }
@@ -87,7 +85,7 @@ impl Inbound for OwnerService {
                     let _admitted = admitted;
                     match owners.used(users).await {
                         Some(used) => reply.send(&NodeAnswer::Usage(used), Bytes::new()),
-                        None => reply.fail("the owner has too much to do"),
+                        None => reply.fail("the primary is overloaded"),
                     }
                 });
             }
@@ -99,12 +97,12 @@ impl Inbound for OwnerService {
     }
 }
 
-/// Takes the messages between copies of shards.
+/// Receives messages from the replicas on other nodes.
 pub struct ReplicaService(pub OwnedShards);
 
 impl Inbound for ReplicaService {
     fn message(&self, from: Peer, head: &[u8], body: Bytes) -> Result<(), MalformedMessage> {
-        let batch: ReplicaBatch = decode("messages between copies", head)?;
+        let batch: ReplicaBatch = decode("replication batch", head)?;
         self.0.messages(from.node, cut(batch, &body)?, body.len());
         Ok(())
     }

@@ -32,39 +32,30 @@ use crate::wire::decode;
 use crate::wire::shards::StateKey;
 use crate::wire::state::{ListValues, ListedValue, NodeAnswer, NodeQuestion};
 
-/// What it takes to start.
 pub struct StateSetup {
-    /// This node.
     pub me: NodeId,
-    /// Which of its lives.
     pub incarnation: Incarnation,
-    /// The folder of its copies.
+    /// The directory of this node's replicas.
     pub dir: PathBuf,
-    /// Settings.
     pub options: StateOptions,
-    /// Connections.
     pub net: Net,
-    /// Members, sessions, shards, locks.
     pub consensus: Consensus,
 }
 
-/// Why it did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StateStartError {
-    /// The copies on disk.
-    #[error("the state of this node cannot be opened: {0}")]
+    #[error("failed to open the state store: {0}")]
     Store(#[from] StoreError),
-    /// A thread.
-    #[error("the thread of the state's shards cannot be started: {0}")]
+    #[error("failed to start the shard driver thread: {0}")]
     Thread(#[from] std::io::Error),
 }
 
-/// Most local copies where the process has no limit on files.
+/// The limit on open files that is assumed if the process has none.
 const MANY: u64 = 1 << 20;
-/// How long one read barrier of Raft may take before it is tried again.
+/// The timeout of one Raft read barrier, after which it is retried.
 const BARRIER: Duration = Duration::from_secs(5);
 
-/// A node's state: both tiers. Cheap to clone.
+/// The handle to both tiers of a node's state. Cheap to clone.
 #[derive(Clone)]
 pub struct State {
     inner: Arc<StateInner>,
@@ -79,12 +70,12 @@ struct StateInner {
     local: LocalTier,
     user_bytes: u64,
     following: Vec<AbortHandle>,
-    /// The end of the driver's supervisor; taken by the first that waits for it.
+    /// Taken by the first caller of [`State::stop`].
     driver: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl State {
-    /// Opens the copies of this node and registers with its connections.
+    /// Opens this node's replicas, starts the driver and registers the network services.
     pub async fn start(setup: StateSetup) -> Result<Self, StateStartError> {
         let StateSetup { me, incarnation, dir, options, net, consensus } = setup;
         let runtime = net.runtime().clone();
@@ -146,27 +137,23 @@ impl State {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// The shards that this node owns.
     pub(super) fn own_shards(&self) -> &OwnedShards {
         &self.inner.owners
     }
 
-    /// Asks the owners of shards.
     pub(super) fn client(&self) -> &StateClient {
         &self.inner.client
     }
 
-    /// This node, and the ways to others.
+    /// This node's id, network and consensus handles.
     pub(super) fn ways(&self) -> (NodeId, &Net, &Consensus) {
         (self.inner.me, &self.inner.net, &self.inner.consensus)
     }
 
-    /// The global tier.
     pub fn global(&self) -> Arc<dyn GlobalTier> {
         self.inner.client.clone()
     }
 
-    /// What is known of the nodes' sessions.
     pub(super) fn sessions(&self) -> Arc<dyn NodeSessions> {
         Arc::new(self.inner.consensus.clone())
     }
@@ -176,34 +163,27 @@ impl State {
         self.inner.user_bytes
     }
 
-    /// The local tier.
     pub fn local(&self) -> &LocalTier {
         &self.inner.local
     }
 
-    /// The state for running calls.
+    /// The interface for running calls.
     pub fn space(&self) -> Arc<dyn StateSpace> {
         Arc::new(self.inner.local.clone())
     }
 
-    /// The shards of this node.
-    #[cfg(test)]
-    pub(super) fn owners(&self) -> &OwnedShards {
-        &self.inner.owners
-    }
-
-    /// In how many shards this node serves at the moment.
+    /// The number of shards that this node currently serves.
     pub fn served(&self) -> usize {
         self.inner.owners.served()
     }
 
-    /// Those of the values that this node owns.
+    /// Lists values on the shards that this node serves.
     pub(super) async fn own_values(&self, list: ListValues) -> Vec<ListedValue> {
         self.inner.owners.list(list).await.map_or_else(Vec::new, |(values, _)| values)
     }
 
-    /// Lists values in order of their names. Also returns from how many shards: fewer than all
-    /// while some have no owner that answers.
+    /// Lists values in key order, and returns the number of shards covered. That is fewer than all
+    /// if some primaries do not reply.
     pub async fn list(&self, list: ListValues, deadline: Instant) -> (Vec<ListedValue>, u32) {
         let StateInner { me, net, consensus, owners, .. } = &*self.inner;
         let shards = consensus.shards();
@@ -218,13 +198,13 @@ impl State {
                 let request = NodeQuestion::List(list);
                 let none = bytes::Bytes::new();
                 let reply = net.request(node, ServiceId::State, &request, none, deadline).await;
-                match decode("list of values", &reply.ok()?.head).ok()? {
+                match decode("value listing", &reply.ok()?.head).ok()? {
                     NodeAnswer::Listed { values, shards } => Some((values, shards)),
                     _ => None,
                 }
             }
         });
-        // A set, since both owners may answer for a shard that moves.
+        // Use a set, because both primaries may reply for a shard that is moving.
         let (mut all, mut served) = (Vec::new(), crate::wire::shards::ShardSet::default());
         for (values, shards) in join_all(asked).await.into_iter().flatten() {
             all.extend(values);
@@ -236,7 +216,7 @@ impl State {
         (all, served.count())
     }
 
-    /// Which nodes hold a local copy of a value: bytes resident, and whether it is mapped.
+    /// Lists the nodes that cache a value, each with its resident bytes and whether it is mapped.
     pub async fn copies(&self, key: &StateKey, deadline: Instant) -> Vec<(NodeId, u64, bool)> {
         let StateInner { me, net, consensus, local, .. } = &*self.inner;
         let asked = consensus.members().into_iter().map(|member| async move {
@@ -246,7 +226,7 @@ impl State {
             }
             let (request, none) = (NodeQuestion::Copy(key.clone()), bytes::Bytes::new());
             let reply = net.request(node, ServiceId::State, &request, none, deadline).await;
-            match decode("copy of a value", &reply.ok()?.head).ok()? {
+            match decode("cached value reply", &reply.ok()?.head).ok()? {
                 NodeAnswer::Copy(Some((bytes, mapped))) => Some((node, bytes, mapped)),
                 _ => None,
             }
@@ -254,25 +234,28 @@ impl State {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// Why this node's copies cannot be used any more, if so. Only a restart of the node helps.
+    /// Why this node's replicas are out of service, if they are. Only a restart of the node fixes
+    /// this.
     pub fn failure(&self) -> Option<String> {
         let ended = self.inner.driver.lock().as_ref().is_some_and(JoinHandle::is_finished);
-        let ended = ended.then(|| "the owner of the state's shards has ended".to_owned());
+        let ended = ended.then(|| "the shard driver has stopped".to_owned());
         self.inner.owners.failure().or(ended)
     }
 
-    /// Ends the driver; what was acknowledged is durable. Bounded by `grace`.
+    /// Stops the driver, waiting at most `grace`. All acknowledged writes are already durable.
     pub async fn stop(&self, grace: Duration) {
         self.inner.following.iter().for_each(AbortHandle::abort);
         self.inner.owners.stop();
         let Some(driver) = self.inner.driver.lock().take() else { return };
         if tokio::time::timeout(grace, driver).await.is_err() {
-            tracing::warn!("the thread of the shards did not end in time; its disk may hang");
+            tracing::warn!(
+                "timed out waiting for the shard driver to stop; its disk may be unresponsive"
+            );
         }
     }
 }
 
-/// Bytes that local copies may take, and those of one user.
+/// The memory limits for cached values, in bytes: in total and per user.
 fn memory(options: &StateOptions) -> (u64, u64) {
     let memory = match options.memory_bytes {
         0 => telemetry::memory::total_or_default() / 4,
@@ -284,10 +267,10 @@ fn memory(options: &StateOptions) -> (u64, u64) {
     }
 }
 
-/// Tells the driver of every change of the table.
+/// Notifies the driver of every change in the shard table.
 async fn follow_table(consensus: Consensus, owners: OwnedShards) {
     let mut table = consensus.watch_shards();
-    // An older table might name fewer members than this node admitted before it started again.
+    // A stale table might list fewer replicas than this node admitted before it restarted.
     while consensus.read_barrier(Instant::now() + BARRIER).await.is_err() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -302,7 +285,7 @@ async fn follow_table(consensus: Consensus, owners: OwnedShards) {
     }
 }
 
-/// Tells the driver of new connections.
+/// Notifies the driver of new connections.
 async fn follow_peers(net: Net, owners: OwnedShards) {
     let mut peers = net.peers();
     let mut known: BTreeMap<NodeId, u64> = BTreeMap::new();
@@ -324,7 +307,7 @@ async fn follow_peers(net: Net, owners: OwnedShards) {
     }
 }
 
-/// Half of the files that the process may have: the rest is for connections.
+/// Each cached value needs a file. They may use half of the limit; the rest is for connections.
 fn most_copies() -> usize {
     let files = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
     usize::try_from(files.unwrap_or(MANY) / 2).unwrap_or(usize::MAX).max(1)

@@ -1,5 +1,5 @@
-//! Values of any size, piece by piece: read as of one version, and written so that all of it is
-//! seen at once. At most [`AHEAD`] pieces of a value are in memory.
+//! Streams values of any size in fragments. A read sees a single version, and a write becomes
+//! visible atomically. At most [`MAX_FRAGMENTS_IN_FLIGHT`] fragments of a value are in memory.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,13 +18,11 @@ use crate::wire::state::{
     ValueOp, ValueStat, ValueVersion, WriteCondition, WriteOp, WriteOutcome,
 };
 
-/// Pieces of one value that are under way at once.
 pub const AHEAD: usize = 4;
-/// Longest time for one piece: above what a change of owner takes. The commit has more, by its
-/// size.
+/// Longer than a failover takes. A commit gets additional time according to its size.
 pub const PIECE_TIME: Duration = Duration::from_secs(20);
 
-/// One value, for one reader or writer.
+/// A handle to a value in the global tier, which bypasses the cache.
 #[derive(Clone)]
 pub struct ValueDoor {
     global: Arc<dyn GlobalTier>,
@@ -32,12 +30,10 @@ pub struct ValueDoor {
 }
 
 impl ValueDoor {
-    /// A value by its name.
     pub fn new(global: Arc<dyn GlobalTier>, key: StateKey) -> Self {
         Self { global, key: Arc::new(key) }
     }
 
-    /// Its name.
     pub fn key(&self) -> &Arc<StateKey> {
         &self.key
     }
@@ -47,17 +43,18 @@ impl ValueDoor {
         Destination { key: self.key.clone(), proof: None, deadline }
     }
 
-    /// What there is; `None` if there is nothing.
+    /// Returns the value's metadata, or `None` if it does not exist.
     pub async fn stat(&self) -> Result<Option<ValueStat>, StateError> {
         match self.global.read(self.to(), ValueOp::Stat).await {
             Ok((OwnerAnswer::Stat(stat), _)) => Ok(Some(stat)),
-            Ok(_) => Err(strange("another question")),
+            Ok(_) => Err(strange("it does not match the request")),
             Err(StateError::Refused(OpRefusal::Missing)) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    /// The same, and until when nobody else is told of a newer version, if the owner promises that to this node.
+    /// Like [`Self::stat`], but also requests a read lease for `node`, and returns its expiry if
+    /// granted.
     pub async fn watch(
         &self,
         node: NodeId,
@@ -66,31 +63,30 @@ impl ValueDoor {
         match self.global.read(self.to(), ValueOp::Watch { node }).await {
             Ok((OwnerAnswer::Watched(stat), _)) => Ok(Some((stat, Some(until)))),
             Ok((OwnerAnswer::Stat(stat), _)) => Ok(Some((stat, None))),
-            Ok(_) => Err(strange("another question")),
+            Ok(_) => Err(strange("it does not match the request")),
             Err(StateError::Refused(OpRefusal::Missing)) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    /// Removes it.
     pub async fn delete(&self, only: WriteCondition) -> Result<WriteOutcome, StateError> {
         let deleted = self.global.write(self.to(), WriteOp::Delete { only }, Bytes::new()).await;
         deleted.map(|(_, written)| written)
     }
 
-    /// The first piece of a range, as of the version that the value has now.
+    /// Reads the first fragment of a range, at the value's current version.
     pub async fn first(&self, range: ByteExtent) -> Result<ValuePiece, StateError> {
         self.piece(range, None).await
     }
 
-    /// The rest of a range behind `done` bytes of it, as of a version.
+    /// Reads the rest of a range after its first `done` bytes, at version `at`.
     pub fn rest(&self, range: ByteExtent, done: u64, at: ValueVersion) -> ValuePieces {
         let end = range.off.saturating_add(range.len);
         let next = range.off.saturating_add(done);
         ValuePieces { door: self.clone(), at, next, end, coming: FuturesOrdered::new() }
     }
 
-    /// At most a piece of a range, from its begin on.
+    /// Reads at most one fragment from the start of a range.
     async fn piece(
         &self,
         range: ByteExtent,
@@ -99,15 +95,17 @@ impl ValueDoor {
         let range = ByteExtent { off: range.off, len: range.len.min(room(range.off)) };
         let pull = PullOp { range, since: None, also: Vec::new(), at };
         let (answer, bytes) = self.global.read(self.to(), ValueOp::Pull(pull)).await?;
-        let OwnerAnswer::Pulled(pulled) = answer else { return Err(strange("another question")) };
+        let OwnerAnswer::Pulled(pulled) = answer else {
+            return Err(strange("it does not match the request"));
+        };
         if at.is_some_and(|at| at != pulled.version) {
-            return Err(strange("as of another version"));
+            return Err(strange("it has the wrong version"));
         }
         let bytes = cut(&pulled, &bytes, range)?;
         Ok(ValuePiece { version: pulled.version, len: pulled.len, bytes })
     }
 
-    /// All of a range that fits into one piece, as of a version.
+    /// Reads all of a range that fits into one fragment, at version `at`.
     async fn whole(self, range: ByteExtent, at: ValueVersion) -> Result<Bytes, StateError> {
         let mut got = BytesMut::new();
         while (got.len() as u64) < range.len {
@@ -115,9 +113,9 @@ impl ValueDoor {
             let left = ByteExtent { off: range.off + done, len: range.len - done };
             let piece = self.piece(left, Some(at)).await?.bytes;
             if piece.is_empty() {
-                return Err(strange("with nothing of a range that it has"));
+                return Err(strange("it has no bytes of a range within the value"));
             }
-            // Nearly always one piece is all of it, and is not copied.
+            // Fast path: one reply nearly always covers the range, and needs no copy.
             if done == 0 && piece.len() as u64 == range.len {
                 return Ok(piece);
             }
@@ -127,18 +125,17 @@ impl ValueDoor {
     }
 }
 
-/// Bytes from one place of a value on, and what the value was then.
+/// Contiguous bytes of a value, with the value's version and length.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ValuePiece {
-    /// The value's version.
     pub version: ValueVersion,
-    /// The value's length.
+    /// The length of the whole value.
     pub len: u64,
-    /// At least one byte of the range, unless it has none inside the value.
+    /// Empty only if the range has no bytes within the value.
     pub bytes: Bytes,
 }
 
-/// What is left of a range, in order.
+/// The remaining fragments of a range, in order.
 pub struct ValuePieces {
     door: ValueDoor,
     at: ValueVersion,
@@ -148,8 +145,8 @@ pub struct ValuePieces {
 }
 
 impl ValuePieces {
-    /// The next piece; `None` at the end. [`OpRefusal::Again`]: the version is gone, and what was
-    /// given out before is of no use.
+    /// Returns the next fragment, or `None` at the end. [`OpRefusal::Again`] means that the version
+    /// is no longer available, and that the earlier fragments must be discarded.
     pub async fn next(&mut self) -> Option<Result<Bytes, StateError>> {
         while self.coming.len() < AHEAD && self.next < self.end {
             let len = room(self.next).min(self.end - self.next);
@@ -166,77 +163,77 @@ impl ValuePieces {
     }
 }
 
-/// Most bytes from here on in one piece: an owner deals in whole chunks.
+/// The largest fragment that can start at this offset, given that the primary sends whole chunks.
 pub fn room(off: u64) -> u64 {
     MAX_PIECE as u64 - off % CHUNK
 }
 
-/// The bytes of a range, from its begin on, as far as they are there without a gap.
+/// Extracts the contiguous bytes at the start of a range from a reply.
 fn cut(pulled: &PulledBytes, bytes: &Bytes, range: ByteExtent) -> Result<Bytes, StateError> {
     let end = range.off.saturating_add(range.len).min(pulled.len).min(pulled.done);
     if end <= range.off {
         return Ok(Bytes::new());
     }
-    let mut at = 0;
+    let mut at = 0_u64;
     for extent in &pulled.extents {
-        let stop = extent.end().ok_or_else(|| strange("with a range that is none"))?;
+        let stop = extent.end().ok_or_else(|| strange("an extent overflows"))?;
         if (extent.off..stop).contains(&range.off) {
             let size = |len: u64| usize::try_from(len).unwrap_or(usize::MAX);
-            let from = size(at + (range.off - extent.off));
+            let from = size(at.saturating_add(range.off - extent.off));
             let to = from.saturating_add(size(end.min(stop) - range.off));
             if to > bytes.len() {
                 break;
             }
             return Ok(bytes.slice(from..to));
         }
-        at += extent.len;
+        at = at.saturating_add(extent.len);
     }
-    Err(strange("without bytes that it said are there"))
+    Err(strange("it lacks bytes that it claims to contain"))
 }
 
 fn strange(how: &str) -> StateError {
-    StateError::Unavailable(format!("the owner answered {how}"))
+    StateError::Unavailable(format!("the primary sent an invalid reply: {how}"))
 }
 
-/// What a value is to be once all its pieces came.
+/// How the written fragments are committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ValueCommit {
-    /// These bytes are the value; else they are written into what there is.
+    /// Whether they replace the value. Otherwise they are written into the existing value.
     pub replace: bool,
-    /// What must be there.
     pub only: WriteCondition,
 }
 
-/// Bytes on their way into a value: staged, until [`ValueWriter::commit`] makes them visible.
-/// Dropped before, nothing is changed, and the owner is told to forget what was staged.
+/// Stages fragments at the primary until [`ValueWriter::commit`] makes them visible. Dropping the
+/// writer before that leaves the value unchanged and discards the staged bytes.
 ///
-/// `G` comes with each piece, and is dropped when the piece needs no memory any more.
+/// Each fragment comes with a guard `G`, which is dropped when the fragment's memory is released.
 pub struct ValueWriter<G: Send + 'static> {
     door: ValueDoor,
     start: u64,
     next: u64,
-    /// Not sent yet: the last piece goes with the commit.
+    /// The latest fragment, which is sent with the commit unless another one follows.
     held: Option<(Bytes, G)>,
+    /// The number of the push, once a fragment has been staged.
     staged: Option<u64>,
     going: JoinSet<Result<(), StateError>>,
 }
 
 impl<G: Send + 'static> ValueWriter<G> {
-    /// Bytes from `start` of a value on.
+    /// Starts writing at offset `start`.
     pub fn new(door: ValueDoor, start: u64) -> Self {
         let going = JoinSet::new();
         Self { door, start, next: start, held: None, staged: None, going }
     }
 
-    /// Takes 1 to [`MAX_PIECE`] bytes, behind those before. Waits while [`AHEAD`] pieces are on
-    /// their way.
+    /// Writes the next 1 to [`MAX_PIECE`] bytes. Waits while [`MAX_FRAGMENTS_IN_FLIGHT`] fragments
+    /// are in flight.
     pub async fn piece(&mut self, bytes: Bytes, guard: G) -> Result<(), StateError> {
         let Some((before, guard)) = self.held.replace((bytes, guard)) else { return Ok(()) };
         let extents = vec![ByteExtent { off: self.next, len: before.len() as u64 }];
         self.next = self.next.saturating_add(before.len() as u64);
         let door = self.door.clone();
         let Some(push) = self.staged else {
-            // The others are staged under the number of the first.
+            // The number of the first write identifies the push.
             let stage = WriteOp::Stage { push: 0, extents };
             let (number, _) = door.global.write(door.to(), stage, before).await?;
             self.staged = Some(number);
@@ -259,24 +256,25 @@ impl<G: Send + 'static> ValueWriter<G> {
         match self.going.join_next().await {
             None => Ok(()),
             Some(Ok(staged)) => staged,
-            Some(Err(_)) => Err(StateError::Unavailable("a piece was lost on its way".into())),
+            Some(Err(_)) => {
+                Err(StateError::Unavailable("the task that was sending a fragment failed".into()))
+            }
         }
     }
 
-    /// Makes the owner keep the staged bytes for another minute, while the next piece is slow to
-    /// come.
+    /// Makes the primary keep the staged bytes for another minute, while the next fragment is
+    /// delayed.
     pub async fn keep(&self) -> Result<(), StateError> {
         let Some(push) = self.staged else { return Ok(()) };
         let stage = WriteOp::Stage { push, extents: Vec::new() };
         self.door.global.write(self.door.to(), stage, Bytes::new()).await.map(drop)
     }
 
-    /// Bytes taken so far.
     pub fn taken(&self) -> u64 {
         self.next - self.start + self.held.as_ref().map_or(0, |(held, _)| held.len() as u64)
     }
 
-    /// Makes all of it visible at once.
+    /// Makes all fragments visible atomically.
     pub async fn commit(mut self, commit: ValueCommit) -> Result<WriteOutcome, StateError> {
         while !self.going.is_empty() {
             self.staged().await?;
@@ -312,8 +310,8 @@ impl<G: Send + 'static> Drop for ValueWriter<G> {
     }
 }
 
-/// Tells the owner to forget what was staged for a push: it would count to the user for a minute.
-/// When it does not hear of that, it forgets by itself.
+/// Tells the primary to discard a push's staged bytes. This is best effort: otherwise they count
+/// against the user's quota for a minute, until they expire.
 pub fn give_up(global: Arc<dyn GlobalTier>, to: Destination, push: u64) {
     global.runtime().spawn(async move {
         let _ = global.write(to, WriteOp::Unstage { push }, Bytes::new()).await;

@@ -1,4 +1,4 @@
-//! Streams over an owner in memory that keeps old versions, and answers in parts.
+//! Tests of streaming against an in-memory primary that keeps old versions and can reply in parts.
 
 use super::*;
 use crate::state::fake::MemoryOwner;

@@ -81,7 +81,7 @@ impl GlobalTier for FaultyLink {
                 }
                 Fault::Slow => sleep(Duration::from_secs(10)).await,
                 Fault::DiskFull => return Err(StateError::Refused(OpRefusal::NoSpace)),
-                Fault::Panics => panic!("as a bug would"),
+                Fault::Panics => panic!("injected panic"),
                 Fault::None | Fault::QuotaExhausted => {}
             }
             self.owner.write(to, write, body).await

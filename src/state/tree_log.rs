@@ -1,5 +1,6 @@
-//! Keeps the logs of trees of files: each log is a value to which records are appended, and each piece is
-//! a value. Their keys begin with a character that no key of a user can have.
+//! Stores file trees in the state. Each log is a value to which records are appended, each piece of
+//! file data is a value, and the value `newest` points to the current log. Their keys start with a
+//! character that user keys cannot contain.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,23 +21,22 @@ use crate::wire::consensus::SessionId;
 use crate::wire::shards::{FILES, StateKey};
 use crate::wire::state::{ByteExtent, MAX_PIECE, OpRefusal, ValueVersion, WriteCondition, WriteOp};
 
-/// How long a compacted log stays, so that other nodes can read its end and keep their caches.
+/// How long a compacted log is kept, so that other nodes can read its end and keep their caches.
 const LOG_STAYS: Duration = Duration::from_secs(10);
-/// How long an unused piece stays: longer than a read lease, so a reader that misses it learns why.
+/// How long an unused piece is kept: longer than a read lease, so that a reader that misses the
+/// piece finds the reason when it refreshes.
 const PIECE_STAYS: Duration = Duration::from_secs(1);
-/// The pause before a failed deletion is retried, and the number of attempts. The sweep does the rest.
+/// Values that remain after all attempts are left to the sweep.
 const RETRY: Duration = Duration::from_secs(10);
 const DELETE_ATTEMPTS: u32 = 30;
-/// Deletions in flight for one batch of values.
 const PARALLEL: usize = 8;
 /// The number of logs whose generation is remembered: the current one and those before it.
 const KNOWN_LOGS: usize = 4;
 
-/// What the cluster knows of its nodes' sessions.
+/// This node's view of the sessions in the cluster.
 pub trait NodeSessions: Send + Sync + 'static {
-    /// This node's own.
+    /// This node's session, if it is live.
     fn own(&self) -> Option<SessionId>;
-    /// Whether one is over.
     fn is_over(&self, session: SessionId) -> bool;
 }
 
@@ -53,7 +53,7 @@ impl NodeSessions for Consensus {
     }
 }
 
-/// The log of one tree of a user.
+/// The log of one file tree.
 pub struct StoredTreeLog {
     global: Arc<dyn GlobalTier>,
     sessions: Arc<dyn NodeSessions>,
@@ -64,7 +64,7 @@ pub struct StoredTreeLog {
 }
 
 impl StoredTreeLog {
-    /// The log of a tree by its name, which has neither a slash nor a NUL.
+    /// The name of the tree must not contain a slash or a NUL.
     pub fn new(
         global: Arc<dyn GlobalTier>,
         sessions: Arc<dyn NodeSessions>,
@@ -86,7 +86,7 @@ impl StoredTreeLog {
         self.value(&piece_name(piece))
     }
 
-    /// The newest log that is noted, and the version of the note.
+    /// Reads the pointer to the newest log. Also returns the condition for updating it atomically.
     async fn noted(&self) -> Result<(u64, WriteCondition), FileError> {
         let note = self.value("newest");
         match note.first(ByteExtent { off: 0, len: 8 }).await {
@@ -100,14 +100,14 @@ impl StoredTreeLog {
         }
     }
 
-    /// Whether this version of a log's value is the real log. A node that lags can create a log
-    /// again after it was deleted, but a log is deleted only once a newer one is noted.
+    /// Whether this version of a log's value is the real log. A lagging node can recreate a log
+    /// after it was deleted, but a log is deleted only once `newest` points past it.
     async fn is_genuine(&self, log: u64, version: ValueVersion) -> Result<bool, FileError> {
         {
             let mut genuine = self.genuine.lock();
             match genuine.get(&log) {
                 Some(known) if *known == version.generation => return Ok(true),
-                // It is not the log that was read so far, so the reader has to start over.
+                // This is not the log that was read so far, so the reader must start over.
                 Some(_) => {
                     genuine.remove(&log);
                     return Ok(false);
@@ -127,7 +127,7 @@ impl StoredTreeLog {
         Ok(true)
     }
 
-    /// Deletes values in the background, after a pause.
+    /// Deletes values in the background, after a delay.
     fn remove_later(&self, pause: Duration, mut values: Vec<ValueDoor>) {
         if values.is_empty() {
             return;
@@ -141,7 +141,10 @@ impl StoredTreeLog {
                 }
                 tokio::time::sleep(RETRY).await;
             }
-            tracing::warn!(count = values.len(), "cannot delete unused file data; the sweep will");
+            tracing::warn!(
+                count = values.len(),
+                "failed to delete unused file data; leaving it to the sweep"
+            );
         });
     }
 
@@ -161,7 +164,7 @@ impl StoredTreeLog {
     }
 }
 
-/// Deletes values; returns those that may still exist.
+/// Deletes values, and returns those that may still exist.
 pub(super) async fn delete_all(values: Vec<ValueDoor>) -> Vec<ValueDoor> {
     let delete = |value: ValueDoor| async move {
         match value.delete(WriteCondition::Any).await {
@@ -173,13 +176,12 @@ pub(super) async fn delete_all(values: Vec<ValueDoor>) -> Vec<ValueDoor> {
     left.into_iter().flatten().collect()
 }
 
-/// What the value of a piece is called within its tree.
+/// The name of a piece's value within its tree.
 pub(super) fn piece_name(piece: PieceId) -> String {
     let PieceId { made_ms, random, pack } = piece;
     format!("piece-{made_ms:012x}-{random:016x}-{pack:x}")
 }
 
-/// What somebody with a file is told.
 pub(super) fn told(error: &StateError) -> FileError {
     match error {
         StateError::Refused(OpRefusal::Mismatch(_) | OpRefusal::Exists) => FileError::Exists,
@@ -187,13 +189,13 @@ pub(super) fn told(error: &StateError) -> FileError {
         StateError::Refused(OpRefusal::TooBig(_)) => FileError::Quota,
         StateError::Refused(OpRefusal::NoSpace) => FileError::Full,
         error => {
-            tracing::debug!(%error, "a tree of files cannot be reached");
+            tracing::debug!(%error, "the storage of a file tree is unavailable");
             FileError::Unavailable
         }
     }
 }
 
-/// Puts small parts together: each that is sent is a request.
+/// Joins the parts, because each one would otherwise need its own request.
 fn gathered(parts: Vec<Bytes>) -> Vec<Bytes> {
     match parts.len() {
         0 | 1 => parts,
@@ -229,7 +231,8 @@ impl TreeLog for StoredTreeLog {
         Box::pin(async move {
             let read = self.log(log).first(ByteExtent { off, len: most }).await;
             let piece = read.map_err(|error| told(&error))?;
-            // Only following the log may change what is known of it: that reader starts over.
+            // Only `len` and `watch` update the known generation, because their caller can start
+            // over.
             let is_known = self.genuine.lock().get(&log) == Some(&piece.version.generation);
             if is_known { Ok(piece.bytes) } else { Err(FileError::Missing) }
         })
@@ -248,11 +251,11 @@ impl TreeLog for StoredTreeLog {
             let append = if is_metered { WriteOp::Append } else { WriteOp::AppendUnmetered };
             let appended = self.global.write(to, append, record).await;
             let (_, written) = appended.map_err(|error| told(&error))?;
-            // It made the value: the log was removed, unless the tree is new.
+            // The append created the value, so the log had been deleted, unless the tree is new.
             if written.version.is_first() && (log > 0 || self.noted().await?.0 > 0) {
                 let made = WriteCondition::Generation(written.version.generation);
                 if let Err(error) = value.delete(made).await {
-                    tracing::debug!(%error, "a log that was created again is left to the sweep");
+                    tracing::debug!(%error, "failed to delete a recreated log; leaving it to the sweep");
                 }
                 return Ok(None);
             }
@@ -274,12 +277,13 @@ impl TreeLog for StoredTreeLog {
                 Err(StateError::Refused(OpRefusal::Mismatch(_) | OpRefusal::Exists)) => false,
                 Err(error) => return Err(told(&error)),
             };
-            // Nobody would find the tree if the log went that is noted.
+            // Update the pointer before deleting the old log, or new readers could not find the
+            // tree.
             loop {
                 let (noted, only) = self.noted().await?;
                 if noted > new {
-                    // This node lags: it may have created the log again, or have been the first after
-                    // all. The sweep decides about both its packs and the old ones.
+                    // This node lags. It may have recreated the log or really have been the first,
+                    // so the sweep decides about both its packs and the old ones.
                     self.remove_later(LOG_STAYS, vec![self.log(old), self.log(new)]);
                     return if is_first { Err(FileError::Unavailable) } else { Ok(false) };
                 }
@@ -289,7 +293,7 @@ impl TreeLog for StoredTreeLog {
                 let note = vec![Bytes::copy_from_slice(&new.to_le_bytes())];
                 match Self::write_value(self.value("newest"), note, only).await {
                     Ok(()) => break,
-                    // Somebody else noted one meanwhile.
+                    // Another node has updated the pointer in the meantime.
                     Err(StateError::Refused(OpRefusal::Mismatch(_) | OpRefusal::Exists)) => {}
                     Err(error) => return Err(told(&error)),
                 }

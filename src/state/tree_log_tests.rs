@@ -46,7 +46,7 @@ async fn what_one_node_closes_another_one_reads() {
     let file = a.change_one(make("f")).await.unwrap();
     b.refresh().await.unwrap();
     assert_eq!(b.change_one(make("f")).await, Err(FileError::Exists));
-    // Short and long ones, also when the copy of the other is older.
+    // Small and large contents, which also replace what the other node has cached.
     for len in [3, 70_000, 5 << 20, 10] {
         let bytes: Vec<u8> = (0..len).map(|at| (at % 251) as u8).collect();
         let copy = a.file(file).unwrap();
@@ -69,7 +69,7 @@ async fn what_one_node_closes_another_one_reads() {
     }
 }
 
-/// The end of a job reads so what its ranks left.
+/// This is how a job's output files are read when it completes.
 #[tokio::test]
 async fn a_long_file_is_read_at_once_though_less_of_it_is_kept_here() {
     let owner = MemoryOwner::new();
@@ -97,7 +97,7 @@ async fn who_creates_a_file_first_is_told_so_and_nobody_else() {
     }
 }
 
-/// Three nodes do what people do to files, one after the other; each must find what a map of them would.
+/// Three nodes take turns to perform random operations, and each must agree with a model.
 #[tokio::test]
 async fn three_nodes_have_one_tree_also_over_new_logs() {
     for seed in 0..4 {
@@ -177,7 +177,7 @@ async fn locks_are_waited_for_and_end_with_their_nodes() {
     let soon = || Instant::now() + Duration::from_secs(10);
     let request = |owner, range| LockRequest { file, owner, session: None, range, exclusive: true };
     let all = request(7, 0..u64::MAX);
-    // The first node never releases it, and is over.
+    // The first node never releases the lock, but its session has expired.
     nodes[0].lock_file(&all, soon()).await.unwrap();
     let session = nodes[1].lock_file(&all, soon()).await.unwrap();
     let now = Instant::now();
@@ -196,7 +196,7 @@ async fn a_patch_is_written_whole_by_who_was_first() {
     let file = a.change_one(make("f")).await.unwrap();
     let version = a.version(file).await.unwrap();
     assert_eq!(b.version(file).await, Ok(version));
-    // Short ones are in the log, long ones in a piece.
+    // Small patches are stored in the log, and large ones in a piece.
     for len in [10, 1 << 20] {
         let parts = |byte: u8| {
             let part = Bytes::from(vec![byte; len]);

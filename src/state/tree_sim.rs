@@ -1,5 +1,6 @@
-//! Trees of files on three nodes, over a state that fails, in virtual time: answers are lost, writes are done late
-//! or not at all, nodes end in the middle and start anew. What was acknowledged must be there, whole and once.
+//! Simulates a file tree on three nodes over a faulty state, in virtual time. Replies are lost,
+//! writes are applied late or never, and nodes crash and restart. Every acknowledged operation must
+//! be applied atomically and exactly once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,10 +24,10 @@ use crate::wire::state::{OwnerAnswer, ValueOp, WriteOp, WriteOutcome};
 
 /// Seeds tried by default.
 const SEEDS: u64 = 30;
-/// Rounds of each node's clients.
+/// The number of rounds that each node's clients run.
 const ROUNDS: u32 = 60;
 
-/// An owner that many do not reach.
+/// A primary that randomly loses or delays requests and replies.
 struct FailingOwner {
     owner: Arc<MemoryOwner>,
     random: Mutex<StdRng>,
@@ -90,12 +91,12 @@ impl GlobalTier for FailingOwner {
     }
 }
 
-/// What clients were told.
+/// The outcomes that clients observed.
 #[derive(Default)]
 struct ClientNotes {
     /// Lines appended, and whether that was acknowledged.
     lines: BTreeMap<String, bool>,
-    /// Who was told that it made a file of which there is to be one.
+    /// For each round, the nodes that succeeded in creating its file. There must be at most one.
     made: BTreeMap<u32, Vec<u64>>,
 }
 
@@ -122,7 +123,7 @@ async fn read(mount: &Arc<TreeMount>, name: &str) -> Result<Vec<u8>, FileError> 
     Ok(bytes)
 }
 
-/// What the clients of one node do, until the node ends.
+/// Runs the clients of one node until it crashes.
 async fn clients(mount: Arc<TreeMount>, notes: Arc<Mutex<ClientNotes>>, (node, life): (u64, u32)) {
     for round in 0..ROUNDS {
         let line = format!("{node}-{life}-{round}\n");
@@ -141,14 +142,14 @@ async fn clients(mount: Arc<TreeMount>, notes: Arc<Mutex<ClientNotes>>, (node, l
         if mount.change_one(change).await.is_ok() {
             notes.lock().made.entry(round).or_default().push(node);
         }
-        // One byte, many times: a mixture would show.
+        // The file repeats one byte, so a mix of two writes is detectable.
         let bytes = Bytes::from(vec![
             (node as u8 * 60).wrapping_add(round as u8);
             100 + 700 * round as usize
         ]);
         let _ = mount.put_short(place("whole"), bytes).await;
         if let Ok(whole) = read(&mount, "whole").await {
-            assert!(whole.windows(2).all(|two| two[0] == two[1]), "half of a file");
+            assert!(whole.windows(2).all(|two| two[0] == two[1]), "the file mixes two writes");
         }
     }
 }
@@ -167,7 +168,8 @@ async fn run(seed: u64) {
             for life in 0..3 {
                 let lives = owner.random.lock().random_range(500..4_000);
                 let life = clients(mount(&owner, node), notes.clone(), (node, life));
-                // The end of a node: nobody hears of what was under way.
+                // The node crashes, and the outcomes of its operations in flight are never
+                // observed.
                 let _ = tokio::time::timeout(Duration::from_millis(lives), life).await;
             }
         }

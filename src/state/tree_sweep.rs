@@ -1,5 +1,6 @@
-//! Removes what nobody needs of trees of files: who was to remove it was lost. Each node looks through the values
-//! that it owns, and removes what it found not needed in two looks, which lie hours apart.
+//! Garbage collection for the values of file trees that were left behind because the node that
+//! should have deleted them failed. Each node scans the values on the shards that it serves, and
+//! deletes those that were unneeded in two consecutive passes, which are hours apart.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -16,22 +17,21 @@ use crate::id::{CallId, Name};
 use crate::wire::shards::{FILES, StateKey};
 use crate::wire::state::{ListValues, WriteCondition};
 
-/// Tells whether a job is known: else nobody asks for its files any more.
+/// Returns whether a job is still known. If it is not, its files can no longer be requested.
 pub type KnowsJob = Box<dyn Fn(CallId) -> BoxFuture<'static, bool> + Send + Sync>;
 
-/// What a value is to its tree.
+/// The role of a value in its tree.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum TreeValue {
-    /// Tells which log is the newest.
+    /// Points to the newest log.
     Note,
-    /// The log that begins there.
+    /// The log that starts at this position.
     Log(u64),
-    /// A piece.
     Piece(PieceId),
 }
 
 impl TreeValue {
-    /// By the name of a tree's value, see [`super::tree_log`].
+    /// Parses a value's name within its tree; see [`super::tree_log`].
     fn parse(name: &str) -> Option<Self> {
         if name == "newest" {
             return Some(Self::Note);
@@ -46,7 +46,7 @@ impl TreeValue {
     }
 }
 
-/// What a user's tree needs.
+/// The values that a user's tree references.
 struct NeededValues {
     log: u64,
     pieces: BTreeSet<PieceId>,
@@ -62,21 +62,21 @@ impl NeededValues {
     }
 }
 
-/// Looks through the values of a node.
+/// Collects the garbage on one node's shards.
 pub struct TreeSweep {
     trees: std::sync::Arc<StateTrees>,
     knows: KnowsJob,
-    /// What was not needed at the last look.
+    /// The values that were unneeded in the previous pass.
     doubtful: HashSet<StateKey>,
 }
 
 impl TreeSweep {
-    /// A first look removes nothing.
+    /// The first pass deletes nothing.
     pub fn new(trees: std::sync::Arc<StateTrees>, knows: KnowsJob) -> Self {
         Self { trees, knows, doubtful: HashSet::new() }
     }
 
-    /// One look at everything; how many values it removed.
+    /// Runs one pass, and returns the number of values deleted.
     pub async fn look(&mut self) -> usize {
         let (mut after, mut unneeded) = (None, HashSet::new());
         let (mut homes, mut jobs) = (HashMap::new(), HashMap::new());
@@ -102,7 +102,7 @@ impl TreeSweep {
         removed
     }
 
-    /// Whether a value is needed, as far as can be told.
+    /// Whether a value is needed. In case of doubt, it is.
     async fn is_needed(
         &self,
         key: &StateKey,
@@ -133,7 +133,7 @@ impl TreeSweep {
         needs.is_none_or(|needs| needs.has(value))
     }
 
-    /// What the tree of a user needs; nothing is known of one that cannot be reached.
+    /// Returns the values that a user's tree needs, or `None` if the tree is unavailable.
     async fn needs(&self, user: &str) -> Option<NeededValues> {
         let mount = self.trees.of_user(&Name::new(user).ok()?);
         let (log, pieces) = mount.needs().await.ok()?;

@@ -1,4 +1,4 @@
-//! The trees of files that are in use on this node.
+//! The file trees that are mounted on this node.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,23 +20,21 @@ use crate::telemetry::allocator;
 use crate::wire::shards::{FILES, StateKey};
 use crate::wire::state::ListValues;
 
-/// How long a tree is kept in step that nobody uses: the next call of its user finds it there.
+/// How long an unused tree stays mounted, so that its user's next call need not load it again.
 const IDLE: Duration = Duration::from_secs(60);
-/// Trees that are kept so at most.
+/// Above this number of mounted trees, unused ones are evicted immediately.
 const MAX_IDLE: usize = 1_000;
 /// Threads for all trees: with two, the compaction of one tree does not stop the others.
 const THREADS: usize = 2;
-/// The tree of a user's own files.
+/// The name of the tree that holds a user's own files.
 pub(super) const HOME: &str = "home";
-/// Longest time for a list of values.
 const LIST: Duration = Duration::from_secs(15);
-/// Values that are listed at once.
 pub(super) const PAGE: u32 = 1_000;
 
-/// A tree, and when it was last asked for.
+/// A tree, and when it was last requested.
 type KnownTree = (Arc<TreeMount>, Instant);
 
-/// Gives out the trees of a node.
+/// Mounts file trees that are stored in the state.
 pub struct StateTrees {
     state: State,
     budget: Arc<ByteBudget>,
@@ -56,7 +54,7 @@ impl Drop for StateTrees {
 }
 
 impl StateTrees {
-    /// Over the state; copies of files take bytes of the budget. Fails if threads cannot be started.
+    /// Cached file data is charged to `budget`. Fails if the threads cannot be started.
     pub fn new(state: State, budget: Arc<ByteBudget>) -> std::io::Result<Arc<Self>> {
         let mut builder = Builder::new_multi_thread();
         let runtime = builder.worker_threads(THREADS).thread_name("files").enable_all().build()?;
@@ -74,7 +72,7 @@ impl StateTrees {
         Ok(trees)
     }
 
-    /// Drops the trees that nobody has used for this long and that have nothing left to do.
+    /// Unmounts the trees that have been unused for `idle` and have no pending work.
     fn evict(&self, idle: Duration) {
         let is_unused = |(mount, used): &KnownTree| {
             used.elapsed() >= idle && Arc::strong_count(mount) == 1 && !mount.has_work()
@@ -84,7 +82,7 @@ impl StateTrees {
         self.handle.spawn(async move { drop(unused) });
     }
 
-    /// Values of trees on the shards that this node owns.
+    /// Lists keys on the shards that this node serves.
     pub(super) async fn own_values(&self, list: ListValues) -> Vec<StateKey> {
         self.state.own_values(list).await.into_iter().map(|value| value.key).collect()
     }
@@ -115,7 +113,6 @@ impl StateTrees {
     }
 }
 
-/// The name of a job's tree.
 fn of_job(job: CallId, epoch: u32) -> String {
     format!("job-{job}-{epoch}")
 }
@@ -142,7 +139,8 @@ impl FileTrees for StateTrees {
     }
 }
 
-/// Removes the values of a job's tree. A second pass finds what other nodes were still writing.
+/// Deletes the values of a job's tree. A second pass finds those that other nodes were still
+/// writing.
 async fn remove(state: State, user: String, prefix: String) {
     for pause in [Duration::ZERO, IDLE] {
         tokio::time::sleep(pause).await;
@@ -155,7 +153,7 @@ async fn remove(state: State, user: String, prefix: String) {
                 break;
             }
             let values = some.into_iter().map(|value| ValueDoor::new(state.global(), value.key));
-            // The sweep removes what is left.
+            // The sweep deletes any that remain.
             delete_all(values.collect()).await;
         }
     }

@@ -1,4 +1,4 @@
-//! Memory of copies on this node: a limit for all of them, and one for each user's.
+//! The memory budget of the cached values on this node, with a total and a per-user limit.
 
 use std::collections::HashMap;
 
@@ -6,7 +6,6 @@ use parking_lot::Mutex;
 
 use crate::errno::Errno;
 
-/// Bytes that copies may take.
 pub struct CopyBudget {
     limit: u64,
     per_user: u64,
@@ -20,13 +19,13 @@ struct CopyBytes {
 }
 
 impl CopyBudget {
-    /// So many bytes for all, and for each user.
+    /// Both limits are in bytes.
     pub fn new(limit: u64, per_user: u64) -> Self {
         Self { limit, per_user, taken: Mutex::default() }
     }
 
-    /// Takes bytes for a user: `FAASM_EQUOTA` past the user's share, `FAASM_ENOMEM` past what
-    /// there is.
+    /// Charges bytes to a user. Fails with `FAASM_EQUOTA` above the per-user limit, and with
+    /// `FAASM_ENOMEM` above the total limit.
     pub fn take(&self, user: &str, bytes: u64) -> Result<(), Errno> {
         let mut taken = self.taken.lock();
         let own = taken.users.get(user).copied().unwrap_or_default();
@@ -41,9 +40,12 @@ impl CopyBudget {
         Ok(())
     }
 
-    /// Returns bytes.
     pub fn give(&self, user: &str, bytes: u64) {
         let mut taken = self.taken.lock();
+        debug_assert!(
+            bytes <= taken.users.get(user).copied().unwrap_or(0),
+            "released more bytes than were charged"
+        );
         taken.all = taken.all.saturating_sub(bytes);
         if let Some(own) = taken.users.get_mut(user) {
             *own = own.saturating_sub(bytes);
@@ -53,12 +55,10 @@ impl CopyBudget {
         }
     }
 
-    /// Bytes taken.
     pub fn used(&self) -> u64 {
         self.taken.lock().all
     }
 
-    /// The limit for all.
     pub fn limit(&self) -> u64 {
         self.limit
     }

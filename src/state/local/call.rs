@@ -1,4 +1,4 @@
-//! The state as one call uses it.
+//! Implements the state operations of one call.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -23,16 +23,15 @@ use crate::state::access::{
 use crate::state::global::Destination;
 use crate::wire::state::{MAX_PIECE, OwnerAnswer, ValueOp, WriteCondition, WriteOp};
 
-/// A wait without a limit of its own ends with the call; this is longer than any call.
+/// The timeout of a wait that has none. It is longer than any call runs.
 const LONG: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// The host side of the state's imports for one call: see [`StateHost`].
+/// Implements [`StateHost`] for one call.
 pub struct CallState {
     inner: Arc<CallHoldings>,
 }
 
 impl CallState {
-    /// The state of a call that has not used any yet.
     pub fn new(shared: Arc<LocalTierShared>, call: CallId, user: &Name) -> Self {
         Self { inner: Arc::new(CallHoldings::new(shared, call, user.to_string())) }
     }
@@ -69,7 +68,7 @@ impl CallHoldings {
         let to = self.to_write(key)?;
         let shared = &self.shared;
         let Some(copy) = self.copy_to_send(key)? else {
-            // Nothing has changed here, so it is enough that the value exists.
+            // There are no local changes, so only check that the value exists.
             return self.told(key, None, pull::stat(shared, &to).await.map(drop));
         };
         if copy.is_stale() {
@@ -97,9 +96,8 @@ impl CallHoldings {
         self.told(key, Some(&copy), pushed)
     }
 
-    /// The bytes that a mask names.
+    /// Returns the ranges in which the mask value is non-zero.
     async fn mask(&self, key: &str) -> Result<ByteRanges, Errno> {
-        /// Bytes that are read at once.
         const STEP: u64 = 1 << 20;
         let mask = self.open(key, MissingValue::Fail, None).await?;
         let (mut parts, mut at, mut epoch) = (ByteRanges::default(), 0, None);
@@ -114,14 +112,14 @@ impl CallHoldings {
             let end = mask.len().min(at + STEP);
             let copy = mask.clone();
             let look = move || {
-                let mut bytes = vec![0; usize::try_from(end - at).unwrap_or_default()];
+                let mut bytes = vec![0; (end - at) as usize];
                 copy.read(at, &mut bytes)?;
                 let mut parts = ByteRanges::default();
                 push::of_mask(&bytes, at, &mut parts);
                 Ok(parts)
             };
             let found = self.shared.crew.work(end - at, look).await??;
-            // Otherwise the bytes may have been dropped while they were read.
+            // Otherwise the bytes may have been evicted during the scan, which then starts over.
             if epoch == Some(mask.epoch()) {
                 parts.add_all(&found);
                 at = end;
@@ -143,7 +141,8 @@ impl CallHoldings {
         if part.is_some() && range.end > copy.len() && copy.chunks().is_replaced() {
             return Err(Errno::Inval);
         }
-        // Without a range: of what is here. A value that was begun here is compared with all.
+        // Without a range, only cached chunks are pulled. For a value that exists only locally,
+        // that is all of them.
         let keep = what == FetchRequest::Unflagged;
         let wish =
             PullRequest { range: range.clone(), absent: part.is_some(), changed: true, keep };
@@ -152,14 +151,14 @@ impl CallHoldings {
             copy.discard(false);
         }
         match self.told(key, Some(&copy), pulled) {
-            // The copy here was of a deleted value, which this call has not used.
+            // The cached value had been deleted, but this call never used it.
             Err(Errno::Stale) if !known => self.bring(key, part, to).await,
             Ok(()) if part.is_some() && range.end > copy.len() => Err(Errno::Inval),
             pulled => pulled,
         }
     }
 
-    /// Fetches a value, or a part of it, without a copy here.
+    /// Fetches all or part of a value that is not cached.
     async fn bring(
         &self,
         key: &str,
@@ -306,7 +305,8 @@ impl StateHost for CallState {
             let inner = &self.inner;
             let created = inner.create(&inner.to(key)?, len).await;
             let version = inner.told(key, None, created)?;
-            // The copy here is of the deleted value, unless another call has replaced it already.
+            // Any cached value is of a deleted generation, unless another call has already replaced
+            // it.
             let slot = inner.slot(key)?;
             let other = |copy: &Arc<LocalCopy>| {
                 copy.chunks().generation.is_none_or(|known| known != version.generation)

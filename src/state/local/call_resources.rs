@@ -1,4 +1,4 @@
-//! What one call holds of each key that it used: its copy and its locks.
+//! The cached values and locks that one call holds.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,36 +18,33 @@ use crate::state::global::Destination;
 use crate::wire::locks::{LockMode, LockProof};
 use crate::wire::shards::StateKey;
 
-/// Most keys that one call may use at once.
+/// The maximum number of keys that one call may use at once.
 const MAX_KEYS: usize = 100_000;
 
-/// What a call holds of one key.
+/// The resources that a call holds for one key.
 pub struct HeldKey {
-    /// The key's place on this node.
     pub slot: Arc<CopySlot>,
-    /// The copy that the call asked for last, while anybody uses it, even if the value was deleted
-    /// since.
+    /// The cached value that the call last opened. It remains valid while it is in use, even if the
+    /// value has been deleted.
     copy: Weak<LocalCopy>,
-    /// How many copies of deleted values the key had had when it asked.
+    /// The slot's deletion count when the call opened the value.
     deleted: Option<u64>,
-    /// Its lock among the instances of this node.
     pub local: Option<LockMode>,
-    /// Its lock of the cluster.
     pub global: Option<LockProof>,
-    /// Whether it lost that lock.
+    /// Whether the call has lost the global lock.
     pub lost: bool,
 }
 
 impl HeldKey {
-    /// The copy that the call uses: the one that it asked for, else the node's.
+    /// The cached value that the call opened, or else the node's current one.
     fn copy(&self) -> Option<Arc<LocalCopy>> {
         self.slot.still(&self.copy).or_else(|| self.slot.copy())
     }
 
-    /// Whether the call holds nothing of it any more.
+    /// Whether the call no longer holds anything for this key.
     fn is_idle(&self) -> bool {
         let locked = self.local.is_some() || self.global.is_some() || self.lost;
-        // One reference is the table's.
+        // One reference belongs to the table.
         !locked && self.copy.strong_count() <= 1
     }
 
@@ -56,29 +53,26 @@ impl HeldKey {
         self.deleted = Some(self.slot.deleted());
     }
 
-    /// Whether the call asked for a copy that is gone since its value was deleted.
+    /// Whether the cached value that the call opened was dropped because the value was deleted.
     fn is_gone(&self) -> bool {
-        let deleted = self.deleted.is_some_and(|deleted| self.slot.deleted() > deleted);
-        deleted && self.slot.still(&self.copy).is_none()
+        let deleted_since = self.deleted.is_some_and(|seen| self.slot.deleted() > seen);
+        deleted_since && self.slot.still(&self.copy).is_none()
     }
 }
 
-/// What a call holds of all keys.
+/// The resources that a call holds for all keys.
 pub struct CallHoldings {
-    /// The tier.
     pub shared: Arc<LocalTierShared>,
-    /// The call.
     pub call: CallId,
-    /// The call, as a holder of local locks.
+    /// The call's identity for local locks.
     pub who: LockHolder,
     user: String,
     held: Mutex<HashMap<Box<str>, HeldKey>>,
-    /// Locks of the cluster that it holds or lost.
+    /// The number of global locks that the call holds or has lost.
     special: AtomicUsize,
 }
 
 impl CallHoldings {
-    /// The holdings of a call that used no key yet.
     pub fn new(shared: Arc<LocalTierShared>, call: CallId, user: String) -> Self {
         let who = LockHolder::next();
         shared.waits.enter(call, who);
@@ -86,12 +80,13 @@ impl CallHoldings {
         Self { shared, call, who, user, held, special }
     }
 
-    /// Whether the call has no lock of the cluster, and lost none.
+    /// Whether the call neither holds nor has lost a global lock.
     pub fn is_plain(&self) -> bool {
         self.special.load(Ordering::Acquire) == 0
     }
 
-    /// Does something with a key.
+    /// Runs `action` on the call's entry for a key. On first use, it validates the key and creates
+    /// the entry.
     pub fn with<T>(
         &self,
         key: &str,
@@ -118,12 +113,12 @@ impl CallHoldings {
         act(held.entry(key.into()).or_insert(fresh))
     }
 
-    /// The key's slot in the table.
     pub fn slot(&self, key: &str) -> Result<Arc<CopySlot>, Errno> {
         self.with(key, |held| Ok(held.slot.clone()))
     }
 
-    /// How to ask the key's owner; `FAASM_ELOCKLOST` once the call lost its lock.
+    /// Addresses an operation on the key. Fails with `FAASM_ELOCKLOST` once the call has lost its
+    /// lock.
     pub fn to(&self, key: &str) -> Result<Destination, Errno> {
         let shared = &self.shared;
         let (to, lost) = self.with(key, |held| {
@@ -143,7 +138,7 @@ impl CallHoldings {
         Ok(to)
     }
 
-    /// The same for a write; `FAASM_EPERM` under a read lock.
+    /// Like [`Self::destination`], but fails with `FAASM_EPERM` under a read lock.
     pub fn to_write(&self, key: &str) -> Result<Destination, Errno> {
         let to = self.to(key)?;
         match to.proof.map(|proof| proof.mode) {
@@ -152,22 +147,21 @@ impl CallHoldings {
         }
     }
 
-    /// The copy that this call uses: the one that it asked for, else the node's.
+    /// The cached value that the call opened, or else the node's current one.
     pub fn copy(&self, key: &str) -> Result<Option<Arc<LocalCopy>>, Errno> {
         self.with(key, |held| Ok(held.copy()))
     }
 
-    /// The same, to be sent: `FAASM_ESTALE` when what the call wrote went with a deleted value.
+    /// Like [`Self::cached`], but fails with `FAASM_ESTALE` if the call's writes were dropped with
+    /// a deleted value.
     pub fn copy_to_send(&self, key: &str) -> Result<Option<Arc<LocalCopy>>, Errno> {
         self.with(key, |held| if held.is_gone() { Err(Errno::Stale) } else { Ok(held.copy()) })
     }
 
-    /// Whether the call has asked for this copy.
     pub fn has_asked_for(&self, key: &str, copy: &Arc<LocalCopy>) -> Result<bool, Errno> {
         self.with(key, |held| Ok(std::ptr::eq(held.copy.as_ptr(), Arc::as_ptr(copy))))
     }
 
-    /// Notes that the call asked for this copy.
     pub fn asks_for(&self, key: &str, copy: &Arc<LocalCopy>) -> Result<(), Errno> {
         self.with(key, |held| {
             held.asked_for(copy);
@@ -175,7 +169,7 @@ impl CallHoldings {
         })
     }
 
-    /// The copy of the value as it is now, if there is one here.
+    /// The cached value of the key, unless it is known to be deleted.
     pub fn current(&self, key: &str) -> Result<Option<Arc<LocalCopy>>, Errno> {
         let now = self.shared.table.now();
         self.with(key, |held| {
@@ -188,7 +182,8 @@ impl CallHoldings {
         })
     }
 
-    /// Removes what was written under a lock that was lost, before anything else is done.
+    /// Discards writes that were made under a global lock that was lost or never released. This
+    /// must precede any other use of the value.
     pub async fn cleanse(&self, copy: &Arc<LocalCopy>, to: &Destination) -> Result<(), Errno> {
         if !copy.must_discard() {
             return Ok(());
@@ -198,7 +193,7 @@ impl CallHoldings {
         if let Err(Errno::NoEnt | Errno::Stale) = pulled
             && let Some(slot) = self.shared.table.find(&copy.key)
         {
-            // All of the copy was written under the lost lock, so all of it goes.
+            // The value does not exist at the primary, so there is nothing to keep.
             self.shared.table.forget(&slot, copy);
         }
         pulled?;
@@ -206,7 +201,7 @@ impl CallHoldings {
         Ok(())
     }
 
-    /// Checks the result of an operation for a lost lock or a deleted value.
+    /// Passes a result through, and records a lost lock or a deleted value that it reports.
     pub fn told<T>(
         &self,
         key: &str,
@@ -230,7 +225,7 @@ impl CallHoldings {
         }
     }
 
-    /// Notes that the lock of a key was lost, so that what was written under it is discarded.
+    /// Records that the key's global lock was lost, so that the writes made under it are discarded.
     pub fn lose(&self, key: &str) {
         // A key that is not in use has no lock to lose.
         let _ = self.with(key, |held| {
@@ -244,7 +239,7 @@ impl CallHoldings {
         });
     }
 
-    /// Notes a lock of the cluster.
+    /// Records that the call has acquired a global lock.
     pub fn locked(&self, key: &str, proof: LockProof) -> Result<(), Errno> {
         self.with(key, |held| {
             if held.global.replace(proof).is_none() && !held.lost {
@@ -254,7 +249,8 @@ impl CallHoldings {
         })
     }
 
-    /// Notes that it is released: `FAASM_EPERM` when it was not held in this mode.
+    /// Records the release of a global lock. Fails with `FAASM_EPERM` if it is not held in this
+    /// mode.
     pub fn unlocked(&self, key: &str, mode: LockMode) -> Result<(), Errno> {
         self.with(key, |held| {
             if held.lost {
@@ -269,8 +265,8 @@ impl CallHoldings {
         })
     }
 
-    /// The call ended: its locks here are released, and what it wrote under a write lock of the
-    /// cluster that it did not release is never pushed by anybody.
+    /// Releases the local locks of a call that has terminated. Writes made under a global write
+    /// lock that it did not release are marked to be discarded, so that no other call pushes them.
     pub fn end(&self) {
         let held = std::mem::take(&mut *self.held.lock());
         for (_, held) in held {

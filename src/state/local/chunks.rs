@@ -1,5 +1,6 @@
-//! What a node knows of the chunks of its copy of a value: which are here, the hash of each when it
-//! was last the same as the owner's, and where somebody may have written since. Pure.
+//! Tracks the chunks of a cached value: which are resident, the hash of each at its last
+//! synchronisation with the primary, and which ranges may have been written since. This is a pure
+//! data structure.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -9,65 +10,63 @@ use crate::memfd::PAGE;
 use crate::ranges::ByteRanges;
 use crate::wire::state::{CHUNK, ValueVersion, chunk_hash};
 
-/// Chunks of one block: what is allocated at once.
+/// Chunk metadata is allocated in blocks of this many chunks.
 const BLOCK: usize = 16;
-/// Bytes of a block.
 const BLOCK_BYTES: u64 = BLOCK as u64 * CHUNK;
-/// The sequence number of a chunk that was written here and was never the same as the owner's.
+/// The sequence number of a chunk that was written locally and has never been synchronised.
 const LOCAL: u64 = u64::MAX;
-/// The hash of such a chunk, which no bytes have.
+/// The hash of such a chunk, which matches no contents.
 const UNKNOWN: u128 = 0;
-/// The hash of a chunk of zeros.
 static ZEROS: LazyLock<u128> = LazyLock::new(|| chunk_hash(&[0; CHUNK as usize]));
 
 /// One chunk, as of its last synchronisation.
 #[derive(Debug, Clone, Copy)]
 struct LocalChunk {
     hash: u128,
-    /// It was the same as the owner's at this sequence number; 0 when it is not here.
+    /// The sequence number at which it matched the primary, or 0 if it is not resident.
     seq: u64,
 }
 
 const ABSENT: LocalChunk = LocalChunk { hash: UNKNOWN, seq: 0 };
 
-/// A run of chunks, in bytes, and the seq up to which they are known not to have changed: none
-/// when they are not here.
+/// Consecutive chunks with the same sequence number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChunkRun {
-    /// In whole chunks, but for the end of the value.
+    /// A byte range that is aligned to chunks, except at the end of the value.
     pub range: Range<u64>,
-    /// The sequence number.
+    /// The chunks are known to be unchanged up to this number. `None` if they are not resident.
     pub seq: Option<u64>,
 }
 
-/// The chunks of a copy.
+/// The chunk metadata of a cached value.
 #[derive(Debug, Default)]
 pub struct LocalChunks {
-    /// Differs for each creation; `None` before the value was made at its owner.
+    /// Differs each time the key is created. `None` until the value exists at the primary.
     pub generation: Option<u64>,
     len: u64,
-    /// Whether all of it was written here since the last synchronisation, so that the length here
-    /// counts.
+    /// Whether the whole value was overwritten locally since the last synchronisation, in which
+    /// case the local length takes precedence.
     replaced: bool,
     blocks: BTreeMap<u64, Box<[LocalChunk; BLOCK]>>,
-    /// Up to this byte, chunks without a block are zeros as of this sequence number.
+    /// A sequence number and an end offset. Below that offset, chunks without a block are zeros as
+    /// of that number.
     blank: Option<(u64, u64)>,
-    /// Windows that are mapped, in whole wasm pages, and how often.
+    /// The mapped windows, in whole wasm pages, with their reference counts.
     mapped: BTreeMap<(u64, u64), usize>,
-    /// Where somebody may have written since the last synchronisation.
+    /// The ranges that may have been written since the last synchronisation.
     touched: ByteRanges,
-    /// Bytes flagged as written.
+    /// The bytes that were explicitly flagged as dirty.
     flagged: ByteRanges,
 }
 
 impl LocalChunks {
-    /// The chunks of a value of this version, none of which is here.
+    /// A value at this version with no resident chunks.
     pub fn absent(version: ValueVersion, len: u64) -> Self {
         let generation = Some(version.generation);
         Self { generation, len, ..Self::default() }
     }
 
-    /// The chunks of a new value of zeros: as of a version, or of a value that was not created yet.
+    /// A new value of zeros. Without a version, it does not exist at the primary yet.
     pub fn zeros(version: Option<ValueVersion>, len: u64) -> Self {
         let seq = version.map_or(LOCAL, |version| version.seq);
         let blank = Some((seq, len.next_multiple_of(CHUNK)));
@@ -75,12 +74,12 @@ impl LocalChunks {
         Self { generation, len, blank, ..Self::default() }
     }
 
-    /// The length of the value here.
     pub fn len(&self) -> u64 {
         self.len
     }
 
-    /// The owner's length changed: forgets chunks behind the end; new ones are not here.
+    /// Adopts the primary's length. Chunks past the end are dropped, and new chunks are not
+    /// resident.
     pub fn resized_by_owner(&mut self, len: u64) {
         self.replaced = false;
         if len < self.len {
@@ -97,7 +96,7 @@ impl LocalChunks {
         self.len = len;
     }
 
-    /// Notes that the whole value was written here, with this length.
+    /// Records that the whole value was overwritten locally, with this length.
     pub fn replaced(&mut self, len: u64) {
         self.blocks.clear();
         self.flagged = ByteRanges::default();
@@ -111,7 +110,7 @@ impl LocalChunks {
         self.touched.add(0..len);
     }
 
-    /// Notes that bytes were written here. Chunks that were not here must be written whole.
+    /// Records a local write. Chunks that were not resident must have been written completely.
     pub fn written(&mut self, range: Range<u64>) {
         for at in chunks(range.clone()) {
             if self.get(at).seq == 0 {
@@ -121,17 +120,17 @@ impl LocalChunks {
         self.touched.add(range);
     }
 
-    /// Notes that bytes may have been written.
+    /// Records that bytes may have been written.
     pub fn touch(&mut self, range: Range<u64>) {
         self.touched.add(range);
     }
 
-    /// Flags bytes as written.
+    /// Flags bytes as dirty.
     pub fn flag(&mut self, range: Range<u64>) {
         self.flagged.add(range.start..range.end.min(self.len));
     }
 
-    /// Notes that all flagged bytes were written.
+    /// Marks all flagged bytes as touched.
     pub fn touch_flagged(&mut self) {
         self.touched.add_all(&self.flagged);
     }
@@ -144,7 +143,7 @@ impl LocalChunks {
         rest.iter().collect()
     }
 
-    /// Takes the flagged bytes within a range.
+    /// Removes and returns the flags within a range.
     pub fn take_flagged(&mut self, range: Range<u64>) -> ByteRanges {
         let mut taken = ByteRanges::default();
         self.flagged.within(range.clone()).for_each(|part| taken.add(part));
@@ -152,7 +151,7 @@ impl LocalChunks {
         taken
     }
 
-    /// The value was created at its owner as it is here, with zeros where nothing was sent.
+    /// Records that the value was created at the primary, with zeros wherever nothing was sent.
     pub fn born(&mut self, version: ValueVersion) {
         self.generation = Some(version.generation);
         if let Some((seq, _)) = &mut self.blank {
@@ -165,18 +164,18 @@ impl LocalChunks {
         }
     }
 
-    /// Whether all of it was written here since the last synchronisation.
+    /// Whether the whole value was overwritten locally since the last synchronisation.
     pub fn is_replaced(&self) -> bool {
         self.replaced
     }
 
-    /// All that was written here was sent.
+    /// Records that all local changes were pushed.
     pub fn sent(&mut self) {
         self.replaced = false;
     }
 
-    /// The value was deleted. What was written here can be a new one: if it is all that there is,
-    /// and nobody has the old one mapped.
+    /// Turns the local contents of a deleted value into a new value. This is possible only if they
+    /// replaced the whole value and the old one is not mapped.
     pub fn begin_anew(&mut self) -> bool {
         let may = self.replaced && self.mapped.is_empty();
         if may {
@@ -185,17 +184,18 @@ impl LocalChunks {
         may
     }
 
-    /// Whether the value has a length here that its owner does not know of.
+    /// Whether the primary does not know the value's local length.
     pub fn is_own(&self) -> bool {
         self.replaced || self.generation.is_none()
     }
 
-    /// Whether it was begun here, and is not known to have been made at its owner.
+    /// Whether the value was created locally as zeros, and is not known to exist at the primary.
     pub fn is_begun(&self) -> bool {
         self.generation.is_none() && !self.replaced
     }
 
-    /// Flags those of these chunks of which nothing is flagged; tells where what is flagged ends.
+    /// Flags each of these chunks that has no flagged bytes, and returns the end of the last
+    /// flagged range.
     pub fn flag_chunks(&mut self, written: &[Range<u64>]) -> u64 {
         for chunk in written.iter().flat_map(|place| chunks(place.clone())) {
             let whole = self.whole(chunk * CHUNK..(chunk + 1) * CHUNK);
@@ -206,24 +206,23 @@ impl LocalChunks {
         self.flagged.iter().map(|part| part.end).max().unwrap_or_default()
     }
 
-    /// The flagged bytes.
     pub fn flagged(&self) -> &ByteRanges {
         &self.flagged
     }
 
-    /// Whether bytes are flagged.
+    /// Whether any bytes are flagged.
     pub fn is_flagged(&self) -> bool {
         !self.flagged.is_empty()
     }
 
-    /// Notes that a window was mapped.
     pub fn map(&mut self, window: Range<u64>) {
         *self.mapped.entry((window.start, window.end)).or_default() += 1;
     }
 
-    /// Notes that a window was unmapped: somebody may have written there.
+    /// Records that a window was unmapped. It may have been written while it was mapped.
     pub fn unmap(&mut self, window: Range<u64>) {
         let key = (window.start, window.end);
+        debug_assert!(self.mapped.contains_key(&key), "unmapped a window that was not mapped");
         if let Some(count) = self.mapped.get_mut(&key) {
             *count -= 1;
             if *count == 0 {
@@ -233,17 +232,17 @@ impl LocalChunks {
         self.touched.add(window.start..window.end.min(self.len));
     }
 
-    /// Whether any of it is mapped.
+    /// Whether any window is mapped.
     pub fn is_mapped(&self) -> bool {
         !self.mapped.is_empty()
     }
 
-    /// Whether something may have been written since the last synchronisation.
+    /// Whether anything may have been written since the last synchronisation.
     pub fn is_touched(&self) -> bool {
         !self.touched.is_empty() || !self.mapped.is_empty() || self.replaced
     }
 
-    /// Where somebody may have written, within a range: chunks that are here, in order.
+    /// The resident chunks in a range that may have been written, in order.
     pub fn candidates(&self, range: Range<u64>) -> Vec<Range<u64>> {
         let mut places = self.touched.clone();
         self.mapped.keys().for_each(|(start, end)| places.add(*start..*end));
@@ -257,13 +256,13 @@ impl LocalChunks {
         found.iter().collect()
     }
 
-    /// Whether all of a range is here.
+    /// Whether the whole range is resident.
     pub fn has(&self, range: Range<u64>) -> bool {
         self.runs(range).iter().all(|run| run.seq.is_some())
     }
 
-    /// The chunks of a range as runs with the same sequence number. A chunk that was never the
-    /// owner's counts as 0.
+    /// Groups the chunks of a range into runs. Chunks that were never synchronised have sequence
+    /// number 0.
     pub fn runs(&self, range: Range<u64>) -> Vec<ChunkRun> {
         let mut runs: Vec<ChunkRun> = Vec::new();
         let range = self.whole(range);
@@ -300,12 +299,12 @@ impl LocalChunks {
         add(to, gap.end, ABSENT);
     }
 
-    /// The hash of a chunk when it was last the owner's.
+    /// The hash of a chunk at its last synchronisation.
     pub fn hash(&self, chunk: u64) -> u128 {
         self.get(chunk).hash
     }
 
-    /// Sets the hash of a chunk that was cut off, which keeps its age.
+    /// Updates the hash of a truncated chunk, and keeps its sequence number.
     pub fn rehash(&mut self, chunk: u64, hash: u128) {
         let seq = self.get(chunk).seq;
         if seq != 0 {
@@ -313,12 +312,12 @@ impl LocalChunks {
         }
     }
 
-    /// Notes that a chunk is the same as the owner's at a seq.
+    /// Records that a chunk matches the primary at `seq`.
     pub fn synced(&mut self, chunk: u64, hash: u128, seq: u64) {
         self.set(chunk, LocalChunk { hash, seq });
     }
 
-    /// Notes that what is here of a range and was not written here is as of this seq.
+    /// Advances the previously synchronised chunks of a range to `seq`.
     pub fn unchanged(&mut self, range: Range<u64>, seq: u64) {
         let range = self.whole(range);
         if let Some((blank, to)) = &mut self.blank
@@ -339,7 +338,8 @@ impl LocalChunks {
         }
     }
 
-    /// Takes the notes of where somebody may have written, for a caller that deals with all of it.
+    /// Removes and returns the touched ranges within a range. The caller must process or restore
+    /// them.
     pub fn take_touched(&mut self, range: Range<u64>) -> ByteRanges {
         let mut taken = ByteRanges::default();
         self.touched.within(range.clone()).for_each(|part| taken.add(part));
@@ -347,14 +347,14 @@ impl LocalChunks {
         taken
     }
 
-    /// Returns such notes: it was not dealt with.
+    /// Restores marks that were taken but not processed.
     pub fn give_back(&mut self, touched: &ByteRanges, flagged: &ByteRanges) {
         self.touched.add_all(touched);
         self.flagged.add_all(flagged);
     }
 
-    /// Forgets wasm pages that nobody changed or has mapped, except those in `stays`, and returns
-    /// them.
+    /// Marks the wasm pages that are clean, unmapped and outside `keep` as not resident, and
+    /// returns them.
     pub fn thin(&mut self, stays: &ByteRanges) -> Vec<Range<u64>> {
         let pages = |part: Range<u64>| part.start / PAGE * PAGE..part.end.next_multiple_of(PAGE);
         let (own, owners): (Vec<_>, Vec<_>) = self
@@ -378,13 +378,13 @@ impl LocalChunks {
         gone
     }
 
-    /// Bytes that are here.
     pub fn resident(&self) -> u64 {
         let here = self.runs(0..self.len).into_iter().filter(|run| run.seq.is_some());
         here.map(|run| run.range.end - run.range.start).sum()
     }
 
-    /// A range in whole chunks, but for the end of the value.
+    /// Clamps a range to the value and extends it to chunk boundaries, except at the end of the
+    /// value.
     fn whole(&self, range: Range<u64>) -> Range<u64> {
         let end = range.end.min(self.len);
         if range.start >= end {
@@ -424,7 +424,7 @@ impl LocalChunks {
     }
 }
 
-/// The chunks that a range touches.
+/// The indices of the chunks that overlap a byte range.
 pub fn chunks(range: Range<u64>) -> Range<u64> {
     if range.is_empty() { 0..0 } else { range.start / CHUNK..range.end.div_ceil(CHUNK) }
 }

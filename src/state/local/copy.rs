@@ -1,9 +1,9 @@
-//! The copy of a value on this node: a file in memory, and what is known of its chunks.
+//! A cached value: an in-memory file and the metadata of its chunks.
 //!
-//! The file is as long as a value can ever be, sparse, and never gets shorter or longer: a value
-//! that grows or shrinks changes its length within the file, so all mappings, old and new, are of
-//! the same bytes, and none can ever reach past the end of its file. A value that was deleted and
-//! made again gets another copy, with another file. Instances that have the old one mapped keep it.
+//! The file is sparse and always has the maximum length of a value. A value grows and shrinks
+//! within it, so old and new mappings share the same bytes, and no mapping can extend past the end
+//! of the file. If a value is deleted and created again, it gets a new file, and instances that
+//! have mapped the old one keep it.
 
 use std::any::Any;
 use std::io;
@@ -23,27 +23,23 @@ use crate::ranges::ByteRanges;
 use crate::wire::shards::StateKey;
 use crate::wire::state::{CHUNK, MAX_VALUE, chunk_hash};
 
-/// The value was deleted, perhaps made again: this copy is of the old one.
+/// The value was deleted, and may have been created again. This is the old generation.
 const STALE: u8 = 1;
-/// What was written here under a lost lock must be discarded before anything else is done.
+/// Writes made under a lost lock must be discarded before any other use.
 const DISCARD: u8 = 2;
 
-/// A copy.
 pub struct LocalCopy {
-    /// Of which value.
     pub key: Arc<StateKey>,
-    /// Its bytes.
     pub file: Arc<Memfd>,
-    /// Held while it is synchronised, or written from the host: one at a time.
+    /// Serialises pushes, pulls and writes by the host.
     pub gate: Arc<tokio::sync::Mutex<()>>,
     len: AtomicU64,
     flags: AtomicU8,
-    /// Grows whenever bytes that were here are gone.
     epoch: AtomicU64,
-    /// When it was last asked for, on the tier's own clock.
+    /// When it was last requested, on the table's logical clock.
     used: AtomicU64,
     chunks: Mutex<LocalChunks>,
-    /// Pages that were taken from the budget.
+    /// The pages that are charged to the budget.
     charged: Mutex<ByteRanges>,
     budget: Arc<CopyBudget>,
     meters: Arc<LocalTierMetrics>,
@@ -51,7 +47,6 @@ pub struct LocalCopy {
 }
 
 impl LocalCopy {
-    /// A copy with these chunks, in a new file.
     pub fn new(
         key: Arc<StateKey>,
         (chunks, file): (LocalChunks, Memfd),
@@ -75,17 +70,16 @@ impl LocalCopy {
         }
     }
 
-    /// The value's length here.
     pub fn len(&self) -> u64 {
         self.len.load(Ordering::Acquire)
     }
 
-    /// Grows whenever bytes that were here are gone.
+    /// Incremented whenever resident bytes are dropped.
     pub fn epoch(&self) -> u64 {
         self.epoch.load(Ordering::Acquire)
     }
 
-    /// Whether it is the copy of the value as it is now, and may be read.
+    /// Whether it may be read: it is not stale, and has no writes to discard.
     pub fn is_current(&self) -> bool {
         self.flags.load(Ordering::Acquire) == 0
     }
@@ -95,17 +89,15 @@ impl LocalCopy {
         self.flags.load(Ordering::Acquire) & STALE != 0
     }
 
-    /// The value was deleted.
     pub fn set_stale(&self) {
         self.flags.fetch_or(STALE, Ordering::AcqRel);
     }
 
-    /// Whether what was written here must go first.
+    /// Whether local writes must be discarded before any other use.
     pub fn must_discard(&self) -> bool {
         self.flags.load(Ordering::Acquire) & DISCARD != 0
     }
 
-    /// Sets whether what was written here must be discarded first.
     pub fn discard(&self, on: bool) {
         match on {
             true => self.flags.fetch_or(DISCARD, Ordering::AcqRel),
@@ -113,23 +105,21 @@ impl LocalCopy {
         };
     }
 
-    /// Notes that it is used now.
+    /// Records a use, for LRU eviction.
     pub fn touch(&self, now: u64) {
         self.used.store(now, Ordering::Relaxed);
     }
 
-    /// When it was used last.
     pub fn used(&self) -> u64 {
         self.used.load(Ordering::Relaxed)
     }
 
-    /// What is known of its chunks. Held for moments only.
+    /// Locks the chunk metadata. The guard must be held only briefly.
     pub fn chunks(&self) -> MutexGuard<'_, LocalChunks> {
         self.chunks.lock()
     }
 
-    /// The owner's length changed. Bytes behind the end become zeros, also for when the value grows
-    /// again.
+    /// Adopts the primary's length. Bytes past the end are zeroed, in case the value grows again.
     pub fn set_len(&self, len: u64) -> Result<(), Errno> {
         let old = self.len();
         let cut = if len < old { self.cut(len, old)? } else { None };
@@ -143,11 +133,11 @@ impl LocalCopy {
         self.resized(old, len)
     }
 
-    /// The last chunk and its new hash, if the value now ends within it and nobody wrote it here.
-    /// Without the new hash the chunk would count as written.
+    /// Returns the last chunk and its new hash, if the value now ends inside it and it is clean.
+    /// With its old hash, the chunk would appear to be modified.
     fn cut(&self, len: u64, old: u64) -> Result<Option<(u64, u128)>, Errno> {
         let (chunk, start) = (len / CHUNK, len / CHUNK * CHUNK);
-        let size = |end: u64| usize::try_from(end.min(start + CHUNK) - start).unwrap_or_default();
+        let size = |end: u64| (end.min(start + CHUNK) - start) as usize;
         let mut bytes = vec![0; size(old)];
         self.read(start, &mut bytes)?;
         let clean = chunk_hash(&bytes) == self.chunks().hash(chunk);
@@ -155,10 +145,10 @@ impl LocalCopy {
         Ok((clean && !bytes.is_empty()).then(|| (chunk, chunk_hash(&bytes))))
     }
 
-    /// All of it is about to be written from the host, with this length.
+    /// Prepares for the host to overwrite the whole value with this length.
     pub fn begin_replace(&self, len: u64) -> Result<(), Errno> {
         let old = self.len();
-        // If this is never finished, the bytes so far count as written here.
+        // If the write never finishes, the bytes written so far count as local changes.
         self.chunks().touch(0..old.min(len));
         match old < len {
             true => self.clear_behind(old, len),
@@ -166,7 +156,6 @@ impl LocalCopy {
         }
     }
 
-    /// All of it was written.
     pub fn finish_replace(&self, len: u64) {
         let old = self.len();
         self.chunks().replaced(len);
@@ -188,12 +177,13 @@ impl LocalCopy {
         Ok(())
     }
 
-    /// Guests can write behind the end, up to the end of the last page that they have mapped.
+    /// Zeroes up to a page boundary, because guests can write past the end of the value within its
+    /// last mapped page.
     fn clear_behind(&self, from: u64, to: u64) -> Result<(), Errno> {
         self.file.clear(from, to.next_multiple_of(PAGE) - from).map_err(failed)
     }
 
-    /// Takes the pages of a range from the budget, unless they were taken.
+    /// Charges the pages of a range to the budget, unless they are already charged.
     pub fn charge(&self, range: Range<u64>) -> Result<(), Errno> {
         let start = range.start / PAGE * PAGE;
         let end = range.end.checked_next_multiple_of(PAGE).ok_or(Errno::Inval)?;
@@ -221,10 +211,10 @@ impl LocalCopy {
         self.meters.evicted(bytes);
     }
 
-    /// Drops whole pages that could be fetched again. Mapped pages and those in `stays` remain.
+    /// Evicts whole pages that can be fetched again, except for mapped pages and those in `keep`.
     pub fn thin(&self, stays: &ByteRanges) -> Result<(), Errno> {
         let gone = self.chunks().thin(stays);
-        // Readers check the epoch after they read the bytes.
+        // Readers check the count after they have read the bytes.
         self.epoch.fetch_add(1, Ordering::AcqRel);
         for part in gone {
             self.file.clear(part.start, part.end - part.start).map_err(failed)?;
@@ -233,19 +223,18 @@ impl LocalCopy {
         Ok(())
     }
 
-    /// Notes that a window is mapped, until what is returned is dropped.
+    /// Registers a window as mapped until the returned guard is dropped.
     pub fn map(self: &Arc<Self>, window: Range<u64>) -> Result<Box<dyn Any + Send + Sync>, Errno> {
         self.charge(window.clone())?;
         self.chunks().map(window.clone());
         Ok(Box::new(MappedWindow { copy: self.clone(), window }))
     }
 
-    /// Writes bytes of the owner's, or of the host's.
+    /// Writes to the file without updating the chunk metadata.
     pub fn write(&self, off: u64, bytes: &[u8]) -> Result<(), Errno> {
         self.file.write_at(off, bytes).map_err(failed)
     }
 
-    /// Copies bytes out.
     pub fn read(&self, off: u64, into: &mut [u8]) -> Result<(), Errno> {
         self.file.read_at(off, into).map_err(failed)
     }
@@ -272,6 +261,6 @@ impl Drop for MappedWindow {
 }
 
 fn failed(error: io::Error) -> Errno {
-    tracing::warn!(%error, "a copy of a value could not be read or written");
+    tracing::warn!(%error, "failed to access the memory of a cached value");
     Errno::NoMem
 }

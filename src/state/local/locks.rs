@@ -1,5 +1,5 @@
-//! Locks among the instances of a node: in the order in which they were asked for, so neither
-//! readers nor writers starve; not re-entrant.
+//! Reader-writer locks for the instances on one node. They are granted in FIFO order, so neither
+//! readers nor writers starve, and they are not re-entrant.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,22 +10,22 @@ use tokio::sync::oneshot;
 use crate::errno::Errno;
 use crate::wire::locks::LockMode;
 
-/// Most calls that wait for one lock.
+/// The maximum number of waiters for one lock.
 const MAX_WAITERS: usize = 100_000;
 
-/// A call's view of the state, as a holder of locks.
+/// Identifies one call's view of the state as a holder of local locks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct LockHolder(u64);
 
 impl LockHolder {
-    /// A new holder.
+    /// Returns a new unique id.
     pub fn next() -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         Self(NEXT.fetch_add(1, Ordering::Relaxed))
     }
 }
 
-/// The lock of a key.
+/// The local lock of one key.
 #[derive(Debug, Default)]
 pub struct LocalLock {
     state: Mutex<LocalLockState>,
@@ -35,7 +35,7 @@ pub struct LocalLock {
 struct LocalLockState {
     writer: Option<LockHolder>,
     readers: Vec<LockHolder>,
-    /// The queue, by numbers in the order of arrival.
+    /// The waiters by ticket, which is their order of arrival.
     line: BTreeMap<u64, LocalWaiter>,
 }
 
@@ -56,6 +56,7 @@ impl LocalLockState {
     }
 
     fn give(&mut self, who: LockHolder, mode: LockMode) {
+        debug_assert!(self.is_free(mode), "granted a lock that conflicts with its holders");
         match mode {
             LockMode::Read => self.readers.push(who),
             LockMode::Write => self.writer = Some(who),
@@ -79,13 +80,13 @@ impl LocalLockState {
         }
     }
 
-    /// Grants it to the first in the queue that may have it now.
+    /// Grants the lock to the waiters at the front of the queue that can have it now.
     fn grant(&mut self) {
         while let Some((_, first)) = self.line.first_key_value()
             && self.is_free(first.mode)
         {
             let Some((_, next)) = self.line.pop_first() else { return };
-            // A call that does not listen any more has given up.
+            // Sending fails if the waiter was cancelled.
             if next.told.send(Ok(())).is_ok() {
                 self.give(next.who, next.mode);
             }
@@ -93,16 +94,15 @@ impl LocalLockState {
     }
 }
 
-/// The answer to a request for a lock.
 pub enum LockAttempt {
-    /// The call has it.
     Given,
-    /// It waits in the queue, and is told here.
+    /// The call waits in the queue, and receives the result on this channel.
     InLine(oneshot::Receiver<Result<(), Errno>>),
 }
 
 impl LocalLock {
-    /// Takes it if that needs no waiting. `FAASM_EDEADLK` when the call has it already.
+    /// Acquires the lock, or returns `None` if that requires waiting. Fails with `FAASM_EDEADLK` if
+    /// the call already holds it.
     pub fn try_take(&self, who: LockHolder, mode: LockMode) -> Option<Result<(), Errno>> {
         let mut state = self.state.lock();
         if state.holds(who) {
@@ -115,8 +115,8 @@ impl LocalLock {
         Some(Ok(()))
     }
 
-    /// The same, but a call that cannot have it now waits in the queue, under `number`, which is
-    /// larger than all before.
+    /// Like [`Self::try_acquire`], but queues the call if it must wait. `ticket` must be greater
+    /// than all earlier tickets.
     pub fn ask(&self, who: LockHolder, mode: LockMode, number: u64) -> Result<LockAttempt, Errno> {
         let mut state = self.state.lock();
         if state.holds(who) {
@@ -134,7 +134,7 @@ impl LocalLock {
         Ok(LockAttempt::InLine(hears))
     }
 
-    /// Releases it; `FAASM_EPERM` when the call does not hold it in this mode.
+    /// Fails with `FAASM_EPERM` if the call does not hold the lock in this mode.
     pub fn release(&self, who: LockHolder, mode: LockMode) -> Result<(), Errno> {
         let mut state = self.state.lock();
         if !state.take_back(who, mode) {
@@ -144,14 +144,13 @@ impl LocalLock {
         Ok(())
     }
 
-    /// Whether nobody has it or waits for it.
+    /// Whether the lock has no holders and no waiters.
     pub fn is_idle(&self) -> bool {
         let state = self.state.lock();
         state.writer.is_none() && state.readers.is_empty() && state.line.is_empty()
     }
 
-    /// The calls that the one with this number waits for: the call before it in the queue, or the
-    /// holders.
+    /// The calls that block a waiter: its predecessor in the queue, or else the holders.
     pub fn blockers(&self, number: u64) -> Vec<LockHolder> {
         let state = self.state.lock();
         if !state.line.contains_key(&number) {
@@ -163,7 +162,7 @@ impl LocalLock {
         }
     }
 
-    /// A call does not wait any more. A lock that was granted without its knowledge is released.
+    /// Removes a waiter. If the lock was granted before the waiter noticed, it is released.
     pub fn leave(&self, who: LockHolder, mode: LockMode, number: u64, granted: bool) {
         let mut state = self.state.lock();
         state.line.remove(&number);
@@ -173,11 +172,11 @@ impl LocalLock {
         state.grant();
     }
 
-    /// Tells a call in the queue that it would wait for ever.
+    /// Fails a waiter with `FAASM_EDEADLK`.
     pub fn fail(&self, number: u64) {
         let mut state = self.state.lock();
         if let Some(waiter) = state.line.remove(&number) {
-            // Who does not listen any more has given up.
+            // Sending fails if the waiter was cancelled.
             let _ = waiter.told.send(Err(Errno::DeadLk));
             state.grant();
         }

@@ -1,17 +1,12 @@
-//! What the local tier counts.
+//! Metrics of the local tier.
 
 use metrics::{Counter, Gauge, counter, describe_counter, describe_gauge, gauge};
 
-/// Bytes of values that owners sent here.
 pub const PULLED: &str = "faasm_state_pulled_bytes_total";
-/// Bytes of values sent to owners.
 pub const PUSHED: &str = "faasm_state_pushed_bytes_total";
-/// Bytes of memory that copies take.
 pub const RESIDENT: &str = "faasm_state_resident_bytes";
-/// Copies.
 pub const COPIES: &str = "faasm_state_copies";
 
-/// The tier's meters.
 pub struct LocalTierMetrics {
     pulled: Counter,
     pushed: Counter,
@@ -20,12 +15,11 @@ pub struct LocalTierMetrics {
 }
 
 impl LocalTierMetrics {
-    /// Describes and makes them.
     pub fn register() -> Self {
-        describe_counter!(PULLED, "Bytes of values fetched into the local copies of this node");
-        describe_counter!(PUSHED, "Bytes of values sent from this node to their owners");
-        describe_gauge!(RESIDENT, "Bytes of memory that copies of values take on this node");
-        describe_gauge!(COPIES, "Copies of values on this node");
+        describe_counter!(PULLED, "Bytes of state values pulled into this node's cache");
+        describe_counter!(PUSHED, "Bytes of state values pushed from this node to their primaries");
+        describe_gauge!(RESIDENT, "Bytes of memory used by cached state values on this node");
+        describe_gauge!(COPIES, "State values cached on this node");
         Self {
             pulled: counter!(PULLED),
             pushed: counter!(PUSHED),
@@ -34,27 +28,22 @@ impl LocalTierMetrics {
         }
     }
 
-    /// Bytes came.
     pub fn pulled(&self, bytes: usize) {
         self.pulled.increment(bytes as u64);
     }
 
-    /// Bytes went.
     pub fn pushed(&self, bytes: usize) {
         self.pushed.increment(bytes as u64);
     }
 
-    /// Copies take more memory.
     pub fn resident(&self, bytes: u64) {
         self.resident.increment(bytes as f64);
     }
 
-    /// They take less.
     pub fn evicted(&self, bytes: u64) {
         self.resident.decrement(bytes as f64);
     }
 
-    /// Sets the number of copies.
     pub fn copies(&self, count: usize) {
         self.copies.set(count as f64);
     }

@@ -1,12 +1,23 @@
-//! The local tier: at most one copy of a value per node, in memory that all instances which use it
-//! have mapped, and what keeps it in step with the owner.
+//! The local tier: a node's cache of values. Each value is cached at most once, in memory that is
+//! mapped into every instance that uses it. Calls synchronise it with its primary by explicit
+//! pushes and pulls.
 //!
-//! *Changes made here* are found by a hash per chunk as of the last synchronisation, and only where
-//! somebody can have written since: in what is or was mapped, or was written by a host call. A push
-//! copies a chunk out first, then hashes and sends that copy. A pull fetches what changed at the
-//! owner, and what was written here and not pushed, all as of one version.
+//! Local modifications are detected by comparing each chunk with its hash at the last
+//! synchronisation. Only the ranges that may have been written are scanned: those that are or were
+//! mapped, and those written by a host call. A push copies each chunk before it hashes and sends
+//! it, so a concurrent write cannot make the two disagree. A pull fetches the chunks that changed
+//! at the primary and overwrites unpushed modifications, all at one version.
 //!
-//! Owners and locks of the cluster are behind [`GlobalTier`] and [`GlobalLocks`].
+//! Primaries and global locks are reached through [`GlobalTier`] and [`GlobalLocks`].
+//!
+//! | Modules | Purpose |
+//! |---|---|
+//! | `call`, `call_resources`, `open`, `value` | The operations of one call |
+//! | `table`, `cached_value`, `chunks` | Cached values and the status of their chunks |
+//! | `scan`, `write_marks` | Detection of local modifications |
+//! | `push`, `pull`, `replica_read` | Transfers |
+//! | `budget`, `eviction` | Memory limits |
+//! | `locks`, `waits` | Local locks and deadlock detection |
 
 mod budget;
 mod call;
@@ -44,37 +55,33 @@ use crate::quota::MappingQuota;
 use crate::state::access::{StateHost, StateSpace};
 use crate::wire::shards::StateKey;
 
-/// A copy that nobody uses is dropped after one to two such periods.
+/// An unused cached value is evicted after one to two of these periods.
 const IDLE_PERIOD: Duration = Duration::from_secs(300);
 
-/// What it takes to start the local tier.
 pub struct LocalTierSetup {
-    /// The owners of values.
     pub global: Arc<dyn GlobalTier>,
-    /// Locks of the cluster.
     pub locks: Arc<dyn GlobalLocks>,
-    /// Bytes of memory that copies may take.
+    /// The memory limit for all cached values, in bytes.
     pub memory: u64,
-    /// The same for each user.
+    /// The memory limit for each user's cached values, in bytes.
     pub user_memory: u64,
-    /// Most copies: each takes one of the process's files.
+    /// The maximum number of cached values, each of which needs a file descriptor.
     pub copies: usize,
-    /// Threads that look for changes.
+    /// The number of threads that scan for modifications.
     pub threads: usize,
-    /// How long an operation waits for an owner that can answer.
+    /// How long an operation waits for a primary to reply.
     pub patience: Duration,
     /// Runs background tasks and blocking work. It must have timers.
     pub runtime: Handle,
 }
 
-/// The local tier. Cheap to clone.
+/// The handle to the local tier. Cheap to clone.
 #[derive(Clone)]
 pub struct LocalTier {
     shared: Arc<LocalTierShared>,
 }
 
 impl LocalTier {
-    /// Starts with no copies.
     pub fn new(setup: LocalTierSetup) -> Self {
         let LocalTierSetup {
             global,
@@ -101,43 +108,40 @@ impl LocalTier {
         Self { shared }
     }
 
-    /// Bytes of a value that are here, and whether anybody has it mapped; `None` without a copy.
+    /// Returns a value's resident bytes and whether it is mapped, or `None` if it is not cached.
     pub fn copy(&self, key: &StateKey) -> Option<(u64, bool)> {
         let copy = self.shared.table.find(key)?.copy()?;
         let chunks = copy.chunks();
         Some((chunks.resident(), chunks.is_mapped()))
     }
 
-    /// Drops all copies of a user that was removed: another user may get the name.
+    /// Drops the cached values of a removed user, because the name may be reused.
     pub fn forget_user(&self, user: &Name) {
         let shared = &self.shared;
         shared.table.forget_user(user.as_str());
         shared.meters.copies(shared.table.copies());
     }
 
-    /// Periodically drops copies that are no longer used, except for their unpushed changes. Never
-    /// returns.
+    /// Periodically evicts unused cached values, except for their unpushed changes. Never returns.
     pub async fn evict_idle_copies(self) {
         loop {
             let mark = self.shared.table.now();
             tokio::time::sleep(IDLE_PERIOD).await;
             if let Err(error) = self.shared.evict_idle(mark).await {
-                tracing::warn!(%error, "cannot evict idle cached values");
+                tracing::warn!(%error, "failed to evict idle cached values");
             }
         }
     }
 
-    /// Copies here.
     pub fn copies(&self) -> usize {
         self.shared.table.copies()
     }
 
-    /// Bytes of memory that they take.
+    /// The memory used by cached values, in bytes.
     pub fn memory_used(&self) -> u64 {
         self.shared.budget.used()
     }
 
-    /// The limit of that.
     pub fn memory_limit(&self) -> u64 {
         self.shared.budget.limit()
     }
@@ -149,7 +153,7 @@ impl StateSpace for LocalTier {
     }
 }
 
-/// What all calls share.
+/// The state that all calls share.
 struct LocalTierShared {
     global: Arc<dyn GlobalTier>,
     locks: Arc<dyn GlobalLocks>,
@@ -158,7 +162,7 @@ struct LocalTierShared {
     crew: HashPool,
     table: CopyTable,
     waits: WaitGraph,
-    /// For copies.
+    /// Limits the number of cached values.
     places: Arc<MappingQuota>,
     patience: Duration,
     runtime: Handle,

@@ -1,5 +1,5 @@
-//! A first pull on a node that keeps a copy of the value's shard: the bytes come from its own disk, and the owner
-//! says meanwhile whether they are the newest.
+//! The fast path for a first pull on a node that has a replica of the value's shard. The bytes are
+//! read from the local disk, while the primary is asked in parallel whether they are current.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,16 +14,17 @@ use crate::errno::Errno;
 use crate::state::global::{Destination, GlobalTier};
 use crate::wire::state::{CHUNK, ValueVersion};
 
-/// Fewer bytes come with the owner's answer as quickly.
+/// Fewer bytes arrive just as quickly with the primary's reply.
 pub const WORTH_READING: u64 = 64 << 10;
-/// Bytes that are read, checked and written at once: they stay in a core's cache.
+/// The bytes that are read, verified and written at a time, sized to stay in a core's cache.
 const BUFFER: u64 = 128 << 10;
-/// Bytes that one thread takes at a time, and how many do so.
+/// The bytes that each parallel task reads.
 const SHARE: u64 = 4 << 20;
 const AT_ONCE: usize = 4;
 
-/// Fills a range of a new copy, whose version is the one on this node's disk. `false` if the owner's value does not
-/// follow from that one: then the copy is of no use.
+/// Fills a range of a newly cached value from version `stored` on the local disk, and pulls any
+/// later changes. Returns `false` if the primary's version does not descend from `stored`, in which
+/// case the cached value must be dropped.
 pub async fn fill(
     shared: &Arc<LocalTierShared>,
     copy: &Arc<LocalCopy>,
@@ -33,7 +34,8 @@ pub async fn fill(
     let here = range.start / CHUNK * CHUNK..range.end.min(copy.len());
     let (stat, has_all) = tokio::join!(pull::stat(shared, to), read(shared, copy, here, stored));
     let caught_up = match stat.map(|stat| stat.version) {
-        // It may be ahead, too: an owner applies a long push for a while, and nobody may see that sooner.
+        // The local replica can be ahead while the primary is still applying a large push, which
+        // must not become visible early.
         Ok(owners) if owners.generation != stored.generation || owners.seq < stored.seq => {
             return Ok(false);
         }
@@ -50,7 +52,8 @@ pub async fn fill(
     }
 }
 
-/// Returns whether all of it could be read. Always on other threads: the disk may be slow.
+/// Returns whether the whole range was read. Always uses blocking threads, since the disk may be
+/// slow.
 async fn read(
     shared: &Arc<LocalTierShared>,
     copy: &Arc<LocalCopy>,
@@ -65,12 +68,12 @@ async fn read(
             bytes.map(|bytes| tier.meters.pulled(bytes)).is_some()
         })
     });
-    // None is given up half-way: it would write into the copy later.
+    // Wait for every task: an abandoned one would write to the cached value later.
     let shares = futures_util::stream::iter(shares).buffer_unordered(AT_ONCE);
     shares.fold(true, async |all, read| all && read == Ok(true)).await
 }
 
-/// Returns how many bytes it has read.
+/// Returns the number of bytes read.
 fn read_share(
     global: &dyn GlobalTier,
     copy: &LocalCopy,

@@ -1,27 +1,26 @@
-//! Notes of where somebody wrote a copy, while they are being dealt with.
+//! A guard for the touched and flagged ranges of a cached value while they are being processed.
 
 use std::ops::Range;
 
 use super::copy::LocalCopy;
 use crate::ranges::ByteRanges;
 
-/// Notes taken from a copy. They are returned unless all was dealt with, also when the future that
-/// took them is cancelled.
+/// Marks taken from a cached value. They are restored on drop unless they were committed, which
+/// makes pushes and pulls cancellation-safe.
 pub struct ChangeNotes<'a> {
     copy: &'a LocalCopy,
-    /// Where somebody may have written.
+    /// The ranges that may have been written.
     pub touched: ByteRanges,
-    /// Bytes flagged as written.
+    /// The bytes that were flagged as dirty.
     pub flagged: ByteRanges,
 }
 
 impl<'a> ChangeNotes<'a> {
-    /// Takes none yet.
     pub fn none(copy: &'a LocalCopy) -> Self {
         Self { copy, touched: ByteRanges::default(), flagged: ByteRanges::default() }
     }
 
-    /// Takes those of a range; returns the chunks to look at.
+    /// Takes the marks of a range, and returns the chunks to scan.
     pub fn take(&mut self, range: Range<u64>) -> Vec<Range<u64>> {
         let mut chunks = self.copy.chunks();
         let places = chunks.candidates(range.clone());
@@ -30,7 +29,7 @@ impl<'a> ChangeNotes<'a> {
         places
     }
 
-    /// The same, but what is flagged stays noted as written.
+    /// Like [`Self::take`], but flagged bytes stay flagged and touched.
     pub fn take_touched(&mut self, range: Range<u64>) -> Vec<Range<u64>> {
         let mut chunks = self.copy.chunks();
         let places = chunks.candidates(range.clone());
@@ -39,7 +38,7 @@ impl<'a> ChangeNotes<'a> {
         places
     }
 
-    /// Takes only those of just these bytes.
+    /// Takes the marks of exactly these bytes.
     pub fn take_bytes(&mut self, bytes: &ByteRanges) {
         let mut chunks = self.copy.chunks();
         for part in bytes.iter() {
@@ -48,7 +47,7 @@ impl<'a> ChangeNotes<'a> {
         }
     }
 
-    /// All was dealt with, so the notes are dropped.
+    /// Drops the marks, because all of them have been processed.
     pub fn done(mut self) {
         self.touched = ByteRanges::default();
         self.flagged = ByteRanges::default();

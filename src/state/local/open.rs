@@ -1,4 +1,4 @@
-//! The copy that a call uses: the one that is here, or a new one.
+//! Opens a value for a call, and adds it to the cache if necessary.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,12 +18,12 @@ use crate::state::access::{LockMode, MissingValue, ValuePart};
 use crate::state::global::Destination;
 use crate::wire::state::{CHUNK, MAX_PIECE, MAX_VALUE, PulledBytes, ValueVersion, WriteOp};
 
-/// Largest value: a function has no more addresses.
+/// The address space of a function, which limits how much of a value it can map.
 const MOST: u64 = 1 << 32;
 const PIECE: u64 = MAX_PIECE as u64;
 
 impl CallHoldings {
-    /// The copy of a value, made if there is none here.
+    /// Returns the cached value, and adds it to the cache if necessary.
     pub async fn open(
         &self,
         key: &str,
@@ -39,7 +39,7 @@ impl CallHoldings {
                     self.asks_for(key, &copy)?;
                     return Ok(copy);
                 }
-                // The value was deleted meanwhile.
+                // The value was deleted in the meantime.
                 Err(Errno::Stale | Errno::NoEnt) => {}
                 Err(error) => return Err(error),
             }
@@ -58,8 +58,8 @@ impl CallHoldings {
         Ok(copy)
     }
 
-    /// A value that was begun here may have been created elsewhere since. Then the bytes written
-    /// here are changes of that one. Each call checks this once.
+    /// A value that was created only locally may since have been created by another node. If so,
+    /// the local writes become modifications of that value. Each call checks this once.
     async fn look_again(
         &self,
         key: &str,
@@ -77,7 +77,7 @@ impl CallHoldings {
         let written = scan::dirty(&self.shared.crew, copy, places).await?;
         let end = copy.chunks().flag_chunks(&written);
         if end > there.len {
-            // The next push decides: it replaces the value by the one here.
+            // The local writes do not fit, so leave them to the next push.
             return Ok(());
         }
         let wish = PullRequest { range: 0..u64::MAX, absent: false, changed: true, keep: true };
@@ -118,7 +118,8 @@ impl CallHoldings {
         Ok(copy)
     }
 
-    /// A new copy with these bytes from this node's disk, if it has them and that is worth it.
+    /// Fills a new cached value from this node's replica, if it has one and the range is large
+    /// enough.
     async fn read_nearby(
         &self,
         to: &Destination,
@@ -132,7 +133,7 @@ impl CallHoldings {
         if !(nearby::WORTH_READING..MOST).contains(&here.end.saturating_sub(here.start)) {
             return Ok(None);
         }
-        // Without room for this one there may be room for the owner's.
+        // If the replica's version exceeds the budget, the primary's version may still fit.
         let Ok(copy) = self.make(slot, LocalChunks::absent(version, len)).await else {
             return Ok(None);
         };
@@ -141,8 +142,8 @@ impl CallHoldings {
         Ok(is_filled.then_some(copy))
     }
 
-    /// Writes the first answer into a new copy, and fetches the rest as of the same version, unless
-    /// the value is too large for a function to map.
+    /// Writes the first reply into a new cached value, and fetches the rest at the same version,
+    /// unless it is too large for a function to map.
     async fn finish_pull(
         &self,
         to: &Destination,
@@ -158,7 +159,7 @@ impl CallHoldings {
         let first = pull::apply(copy, pulled, body, OverwriteRule { absent: true, keep: false });
         let (rest, first) = tokio::join!(pull::rest(shared, copy, to, left, at), first);
         match first.and(rest) {
-            // An answer broke off, or the owner does not keep that version any more.
+            // A reply was interrupted, or the primary no longer has that version.
             Err(Errno::Again) => {
                 let wish = PullRequest { range, absent: true, changed: true, keep: false };
                 pull::pull(shared, copy, to.clone(), wish).await
@@ -167,7 +168,7 @@ impl CallHoldings {
         }
     }
 
-    /// There is no such value.
+    /// Handles a value that does not exist.
     async fn begin(
         &self,
         to: &Destination,
@@ -180,7 +181,8 @@ impl CallHoldings {
                 self.make(slot, LocalChunks::zeros(None, len)).await
             }
             MissingValue::Create(len) if len <= MAX_VALUE => {
-                // A value without room here is not created at its owner either.
+                // Charge first, so that a value that does not fit in the cache is not created
+                // globally.
                 let copy = self.make(slot, LocalChunks::zeros(None, len)).await?;
                 self.shared.charge(&copy, 0..len).await?;
                 match self.create(to, len).await {
@@ -188,7 +190,7 @@ impl CallHoldings {
                         copy.chunks().born(version);
                         Ok(copy)
                     }
-                    // Another call has created it, which is as good.
+                    // Another call has created it first, so use that value.
                     Err(Errno::Exist) => {
                         drop(copy);
                         let stat = pull::stat(&self.shared, to).await?;
@@ -205,14 +207,14 @@ impl CallHoldings {
         let shared = &self.shared;
         let place = shared.place(&slot.key.user).await?;
         let file = Memfd::new(MAX_VALUE).map_err(|error| {
-            tracing::warn!(%error, "no memory for a copy of a value");
+            tracing::warn!(%error, "failed to allocate memory for a cached value");
             Errno::NoMem
         })?;
         let (budget, meters) = (shared.budget.clone(), shared.meters.clone());
         Ok(Arc::new(LocalCopy::new(slot.key.clone(), (chunks, file), place, budget, meters)))
     }
 
-    /// Creates a value of zeros at its owner.
+    /// Creates a value of zeros at its primary.
     pub async fn create(&self, to: &Destination, len: u64) -> Result<ValueVersion, Errno> {
         if len > MAX_VALUE {
             return Err(Errno::TooBig);
@@ -226,7 +228,8 @@ impl CallHoldings {
     }
 }
 
-/// What a first pull writes: all that is wanted, or only the first answer if a function could not map that.
+/// The range that a first pull fills: all that was requested, or only the first reply if a function
+/// could not map that much.
 fn fetched(wanted: &Range<u64>, pulled: &PulledBytes) -> Range<u64> {
     let range = wanted.start..wanted.end.min(pulled.len);
     match pulled.done < range.end && range.end - range.start < MOST {

@@ -1,4 +1,4 @@
-//! Pulls: fetches bytes from the owner, all as of one version.
+//! Pulls: fetches bytes from the primary into a cached value, all at one version.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -23,37 +23,37 @@ use crate::wire::state::{
 };
 
 const STEP: usize = CHUNK as usize;
-/// Most requests under way at once.
+/// The maximum number of concurrent requests of one pull.
 const IN_FLIGHT: usize = 4;
-/// Bytes of an answer that are hashed and written at once, while they are in the core's cache.
+/// The bytes of a reply that are hashed and written at a time, while they are in the core's cache.
 const PORTION: u64 = 128 << 10;
-/// Longest wait for them. Then the owner is asked again.
+/// How long to wait for the next portion before the pull is retried.
 const STALL: Duration = Duration::from_secs(5);
-/// Most runs of chunks of different ages in one request. More are requested as one run of the
-/// oldest age, which may fetch chunks that did not change or are not here.
+/// The maximum number of runs with different sequence numbers that are requested separately. More
+/// are merged into one request from the oldest number, which may fetch chunks that are unchanged or
+/// not resident.
 const MAX_RUNS: usize = 16;
-/// How often a pull begins again because its version was too old at its end, or an answer broke off.
+/// A pull is retried if its version expires before it finishes, or if a reply is interrupted.
 const ATTEMPTS: u32 = 4;
 
 /// What to fetch.
 #[derive(Debug, Clone)]
 pub struct PullRequest {
-    /// Of these bytes.
     pub range: Range<u64>,
-    /// Chunks that are not here.
+    /// Fetch the chunks that are not resident.
     pub absent: bool,
-    /// Chunks that changed at the owner, and those that were written here and not pushed.
+    /// Fetch the chunks that changed at the primary, and those with unpushed local changes.
     pub changed: bool,
-    /// Whether bytes that are flagged as written here stay.
+    /// Preserve the bytes that are flagged as dirty.
     pub keep: bool,
 }
 
-/// How bytes of the owner are written here.
+/// Which cached bytes the primary's bytes may overwrite.
 #[derive(Debug, Clone, Copy)]
 pub struct OverwriteRule {
-    /// Also where nothing is here.
+    /// Also write chunks that are not resident.
     pub absent: bool,
-    /// Not over bytes flagged as written here.
+    /// Preserve the bytes that are flagged as dirty.
     pub keep: bool,
 }
 
@@ -63,15 +63,16 @@ impl PullRequest {
     }
 }
 
-/// One request, repeated until it has all.
+/// A range that is requested repeatedly until all of it has arrived.
 #[derive(Debug, Clone)]
 struct PullSegment {
     range: Range<u64>,
     since: Option<ValueVersion>,
+    /// Chunks to fetch even if they are unchanged at the primary, as first index and count.
     also: Vec<(u64, u64)>,
 }
 
-/// Fetches what `wish` names.
+/// Performs a pull, retrying up to [`MAX_ATTEMPTS`] times.
 pub async fn pull(
     shared: &Arc<LocalTierShared>,
     copy: &Arc<LocalCopy>,
@@ -120,7 +121,8 @@ async fn once(
     let mut segments = segments.into_iter();
     let mut left = Vec::new();
     let (version, len) = match segments.next() {
-        // Nothing of it is here, but the caller must know whether the value is still the same.
+        // Nothing needs fetching, but the caller must learn whether the value was deleted or
+        // resized.
         None => {
             let stat = stat(shared, to).await?;
             adopt(copy, stat.version, stat.len, wish)?;
@@ -159,15 +161,13 @@ async fn once(
     Ok(())
 }
 
-/// What was here before the owner answered.
 struct BytesBefore {
     len: u64,
-    /// All of it was here.
     whole: bool,
 }
 
-/// What to fetch of the bytes by which a value grew: all that was requested, and all bytes if the
-/// rest is here.
+/// The part of a value's growth to fetch. It is empty unless absent chunks were requested or the
+/// value was fully resident.
 fn grown(wish: &PullRequest, before: &BytesBefore, len: u64) -> Range<u64> {
     match wish.absent || before.whole {
         true => wish.range.start.max(before.len)..wish.range.end.min(len),
@@ -175,8 +175,8 @@ fn grown(wish: &PullRequest, before: &BytesBefore, len: u64) -> Range<u64> {
     }
 }
 
-/// A value grows within its last chunk first, where the owner's bytes join those that are here.
-/// Bytes written here stay, unless they are to be discarded.
+/// Completes the former last chunk of a value that has grown. Local writes to that chunk are
+/// preserved unless the pull covers them.
 async fn join(
     shared: &Arc<LocalTierShared>,
     copy: &Arc<LocalCopy>,
@@ -191,7 +191,7 @@ async fn join(
     let segment = PullSegment { range: range.clone(), since: None, also: Vec::new() };
     let (pulled, mut body) = ask(shared, to, &segment, Some(version)).await?;
     let goes = wish.range.start < range.end && wish.range.end > range.start;
-    let mut bytes = vec![0; usize::try_from(range.end - range.start).unwrap_or_default()];
+    let mut bytes = vec![0; (range.end - range.start) as usize];
     copy.read(range.start, &mut bytes)?;
     if goes || copy.chunks().hash(range.start / CHUNK) == chunk_hash(&bytes) {
         let over = OverwriteRule { absent: true, ..wish.over() };
@@ -201,7 +201,7 @@ async fn join(
     copy.write(end, body.get(bytes.len()..).unwrap_or_default())
 }
 
-/// Asks for the rest of a segment.
+/// Fetches the rest of a segment at the given version.
 async fn fetch(
     shared: &Arc<LocalTierShared>,
     copy: &Arc<LocalCopy>,
@@ -221,7 +221,7 @@ async fn fetch(
     Ok(())
 }
 
-/// Asks for the version and length of a value.
+/// Requests a value's version and length.
 pub async fn stat(shared: &LocalTierShared, to: &Destination) -> Result<ValueStat, Errno> {
     match shared.global.read(to.clone(), ValueOp::Stat).await {
         Ok((OwnerAnswer::Stat(stat), _)) => Ok(stat),
@@ -230,7 +230,7 @@ pub async fn stat(shared: &LocalTierShared, to: &Destination) -> Result<ValueSta
     }
 }
 
-/// Asks for a part of a value, of which nothing is here.
+/// Requests the start of a range of a value that is not cached.
 pub async fn begin(
     shared: &Arc<LocalTierShared>,
     to: &Destination,
@@ -239,8 +239,8 @@ pub async fn begin(
     ask(shared, to, &PullSegment { range, since: None, also: Vec::new() }, None).await
 }
 
-/// Fetches the rest of what [`begin`] began, as of its version, into a copy that nobody has yet: there
-/// is nothing to scan, and no request need wait for another one.
+/// Fetches the rest of what [`fetch_first`] started, at the same version. The cached value is not
+/// yet shared, so no scan is needed and the requests are independent.
 pub async fn rest(
     shared: &Arc<LocalTierShared>,
     copy: &Arc<LocalCopy>,
@@ -253,7 +253,7 @@ pub async fn rest(
     futures_util::stream::iter(fetches).buffer_unordered(IN_FLIGHT).try_collect().await
 }
 
-/// Requests for all bytes of a range, each as long as an answer may be.
+/// Splits a range into segments that each fit into one reply.
 fn pieces(range: Range<u64>) -> impl Iterator<Item = PullSegment> {
     range.clone().step_by(MAX_PIECE).map(move |start| PullSegment {
         range: start..range.end.min(start + MAX_PIECE as u64),
@@ -293,8 +293,8 @@ async fn ask(
     }
 }
 
-/// Adopts the owner's version and length. A pull that only fills gaps does not extend the value,
-/// and a length that was set here stays unless all of the value is discarded.
+/// Adopts the primary's generation and length. A pull that only fills gaps does not extend the
+/// value, and a locally set length is kept unless the whole value is pulled.
 fn adopt(
     copy: &LocalCopy,
     version: ValueVersion,
@@ -307,7 +307,7 @@ fn adopt(
     }
     let all = wish.changed && wish.range.start == 0 && wish.range.end >= copy.len();
     if copy.chunks().is_replaced() && !all {
-        // What is not fetched still has to be sent.
+        // The bytes that are not pulled must still be pushed.
         let own = copy.len();
         copy.chunks().touch(0..own);
     } else if wish.changed || len < copy.len() {
@@ -317,7 +317,7 @@ fn adopt(
     Ok(())
 }
 
-/// Takes memory for what will be here.
+/// Charges the memory for the chunks that will become resident.
 async fn charge(
     shared: &Arc<LocalTierShared>,
     copy: &Arc<LocalCopy>,
@@ -331,7 +331,8 @@ async fn charge(
     }
 }
 
-/// Writes an answer of the owner while it arrives. `FAASM_EAGAIN` if it breaks off.
+/// Writes a reply into the cached value as it arrives. Fails with `FAASM_EAGAIN` if the reply is
+/// interrupted.
 pub async fn apply(
     copy: &LocalCopy,
     pulled: PulledBytes,
@@ -369,7 +370,7 @@ fn write(
     seq: u64,
     over: OverwriteRule,
 ) -> Result<(), Errno> {
-    // The value may be longer than it is here.
+    // The value may be longer at the primary than in the cache.
     let room = usize::try_from(copy.len().saturating_sub(off)).unwrap_or(usize::MAX);
     let bytes = bytes.get(..room).unwrap_or(bytes);
     if bytes.is_empty() {
@@ -386,7 +387,7 @@ fn write(
     Ok(())
 }
 
-/// Writes whole chunks of the owner, as of a sequence number.
+/// Writes whole chunks from the primary, and marks them as synchronised at `seq`.
 fn put(copy: &LocalCopy, (off, bytes): (u64, &[u8]), seq: u64, keep: bool) -> Result<(), Errno> {
     let range = off..off + bytes.len() as u64;
     copy.charge(range.clone())?;
@@ -396,10 +397,10 @@ fn put(copy: &LocalCopy, (off, bytes): (u64, &[u8]), seq: u64, keep: bool) -> Re
     }
     let mut known = copy.chunks();
     if keep {
-        // Bytes are flagged before they are written, which needs the lock that is held here.
+        // Bytes are flagged before they are written, and flagging needs the lock that is held here.
         for gap in known.not_flagged(range.clone()) {
             let from = (gap.start - off) as usize..(gap.end - off) as usize;
-            copy.write(gap.start, bytes.get(from).unwrap_or_default())?;
+            copy.write(gap.start, &bytes[from])?;
         }
     }
     for (chunk, hash) in chunks(range).zip(hashes) {
@@ -408,7 +409,7 @@ fn put(copy: &LocalCopy, (off, bytes): (u64, &[u8]), seq: u64, keep: bool) -> Re
     Ok(())
 }
 
-/// What to ask for.
+/// Plans the requests of a pull.
 fn plan(
     wish: &PullRequest,
     runs: Vec<ChunkRun>,
@@ -419,11 +420,12 @@ fn plan(
     let here: Vec<_> = runs.iter().filter(|run| run.seq.is_some()).collect();
     if wish.changed {
         let ages: Vec<(Range<u64>, u64)> = if here.len() <= MAX_RUNS {
-            here.iter().map(|run| (run.range.clone(), run.seq.unwrap_or_default())).collect()
+            here.iter().filter_map(|run| Some((run.range.clone(), run.seq?))).collect()
         } else {
             let start = here.first().map_or(0, |run| run.range.start);
             let end = here.last().map_or(0, |run| run.range.end);
-            // Chunks that were never the owner's have no age, so the request names them.
+            // Chunks that were never synchronised have no sequence number, so request them
+            // explicitly.
             let mut named = ByteRanges::default();
             written.into_iter().for_each(|place| named.add(place));
             let own = here.iter().filter(|run| run.seq == Some(0));
@@ -439,7 +441,7 @@ fn plan(
             segments.push(PullSegment { range, since, also });
         }
     }
-    // The owner may have bytes behind the end that is known here.
+    // The primary may have bytes past the locally known end.
     if wish.absent {
         for run in runs.iter().filter(|run| run.seq.is_none()) {
             segments.extend(pieces(run.range.clone()));
@@ -448,8 +450,8 @@ fn plan(
     segments
 }
 
-/// Chunks that were written here, within a range, as many as one request can name: if there are
-/// more, neighbours are taken as one with what lies between.
+/// Lists the locally modified chunks in a range. If there are too many for one request,
+/// neighbouring runs are merged with the gaps between them.
 fn also(written: &[Range<u64>], range: &Range<u64>) -> Vec<(u64, u64)> {
     let mut also: Vec<(u64, u64)> = written
         .iter()

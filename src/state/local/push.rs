@@ -1,4 +1,4 @@
-//! Pushes: sends what was written here to the owner, in pieces that become visible together.
+//! Pushes: sends local modifications to the primary, in fragments that become visible atomically.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -21,28 +21,28 @@ use crate::wire::state::{
     WriteOutcome, chunk_hash,
 };
 
-/// Most pieces under way at once.
+/// The maximum number of fragments in flight for one push.
 const IN_FLIGHT: usize = 4;
-/// A piece of more bytes gets all its room at once, so that they are not copied while it grows.
+/// A fragment that grows beyond this size reserves its full capacity, to avoid reallocations.
 const FEW_BYTES: usize = 16 << 10;
 
-/// Bytes to send, at most [`MAX_PIECE`], and what they are.
+/// The extents of one message, with at most [`MAX_PIECE`] bytes.
 #[derive(Default)]
 struct PushPiece {
     extents: Vec<ByteExtent>,
     body: Vec<u8>,
-    /// Chunks that are sent whole, and their hashes.
+    /// The chunks that are sent completely, with their hashes.
     whole: Vec<(u64, u128)>,
 }
 
 impl PushPiece {
-    /// Whether these bytes fit.
     fn fits(&self, off: u64, len: usize) -> bool {
         let follows = self.extents.last().and_then(ByteExtent::end) == Some(off);
         self.body.len() + len <= MAX_PIECE && (follows || self.extents.len() < MAX_EXTENTS)
     }
 
     fn add(&mut self, off: u64, bytes: &[u8]) {
+        debug_assert!(self.fits(off, bytes.len()), "a fragment should fit into one message");
         self.body.extend_from_slice(bytes);
         match self.extents.last_mut() {
             Some(last) if last.end() == Some(off) => last.len += bytes.len() as u64,
@@ -51,7 +51,7 @@ impl PushPiece {
     }
 }
 
-/// Sends all chunks that changed here, and the length if that did.
+/// Pushes all locally modified chunks, and the length if it was set locally.
 pub async fn chunks_of(
     shared: &Arc<LocalTierShared>,
     copy: &Arc<LocalCopy>,
@@ -100,7 +100,7 @@ async fn changed_chunks(
         extents: Vec::new(),
         len: (replaced || create).then_some(len),
         create,
-        // Where nothing was written here, the value that others created meanwhile stays.
+        // If another node has created the value in the meantime, keep the bytes not written here.
         replace: create && replaced,
         only: generation.map_or(WriteCondition::Any, WriteCondition::Generation),
     };
@@ -110,7 +110,7 @@ async fn changed_chunks(
         chunks.synced(chunk, hash, written.version.seq);
     }
     if written.version.is_first() {
-        // What was not sent is zeros, both here and there.
+        // The bytes that were not sent are zeros on both sides.
         chunks.born(written.version);
     }
     chunks.generation = Some(written.version.generation);
@@ -120,8 +120,8 @@ async fn changed_chunks(
     Ok(())
 }
 
-/// Cuts the changes in these ranges into pieces, a few at a time, and returns the ranges that are
-/// left.
+/// Packs the modified chunks in these ranges into at most [`MAX_IN_FLIGHT`] fragments. Also returns
+/// the ranges that remain to be scanned.
 fn cut(
     copy: &LocalCopy,
     places: Vec<Range<u64>>,
@@ -155,7 +155,7 @@ fn cut(
     Ok((pieces, left.map(cut).unwrap_or_default()))
 }
 
-/// Sends exactly these bytes, without those that are not here.
+/// Pushes exactly the given bytes, except for those that are not resident.
 pub async fn bytes_of(
     shared: &Arc<LocalTierShared>,
     copy: &Arc<LocalCopy>,
@@ -181,8 +181,8 @@ pub async fn bytes_of(
         parts
             .within(0..len)
             .flat_map(|part| {
-                let cut = |r: Range<u64>| r.start.max(part.start)..r.end.min(part.end);
-                here(part.clone()).map(|run| cut(run.range)).collect::<Vec<_>>()
+                let clamp = |r: Range<u64>| r.start.max(part.start)..r.end.min(part.end);
+                here(part.clone()).map(|run| clamp(run.range)).collect::<Vec<_>>()
             })
             .collect()
     };
@@ -216,21 +216,18 @@ pub async fn bytes_of(
     Ok(())
 }
 
-/// Which bytes to send.
 pub enum BytesToSend {
-    /// Those flagged.
     Flagged,
-    /// These.
     Just(ByteRanges),
 }
 
-/// Copies a range out, in parts that end at the borders of chunks.
+/// Copies a range out of the cached value, in parts that are split at chunk boundaries.
 async fn copy_out(
     shared: &Arc<LocalTierShared>,
     copy: &Arc<LocalCopy>,
     place: Range<u64>,
 ) -> Result<Vec<(u64, Vec<u8>)>, Errno> {
-    /// Whole chunks, and a divisor of a piece.
+    /// A multiple of the chunk size and a divisor of the fragment size.
     const PART: u64 = 256 << 10;
     let copy = copy.clone();
     let read = move || {
@@ -238,7 +235,7 @@ async fn copy_out(
         let mut at = place.start;
         while at < place.end {
             let end = ((at / PART + 1) * PART).min(place.end);
-            let mut bytes = vec![0; usize::try_from(end - at).unwrap_or_default()];
+            let mut bytes = vec![0; (end - at) as usize];
             copy.read(at, &mut bytes)?;
             parts.push((at, bytes));
             at = end;
@@ -252,17 +249,17 @@ fn place_len(place: &Range<u64>) -> u64 {
     place.end - place.start
 }
 
-/// Adds the chunks that lie wholly within these bytes.
+/// Adds the index and hash of each chunk that lies completely within these bytes.
 fn whole_chunks(off: u64, bytes: &[u8], into: &mut Vec<(u64, u128)>) {
-    let skip = usize::try_from(off.next_multiple_of(CHUNK) - off).unwrap_or_default();
+    let skip = (off.next_multiple_of(CHUNK) - off) as usize;
     let first = off.div_ceil(CHUNK);
     let whole = bytes.get(skip..).unwrap_or_default().chunks_exact(CHUNK as usize);
     into.extend((first..).zip(whole).map(|(chunk, bytes)| (chunk, chunk_hash(bytes))));
 }
 
-/// A chunk that was sent in part counts as synchronised only if all of it is. Otherwise it keeps
-/// its age: the next pull fetches the changes of others, and the next push sends what else was
-/// written here.
+/// Marks the pushed chunks as synchronised. A partly sent chunk is marked only if it now matches
+/// the primary's. Otherwise it keeps its sequence number, so that the next pull fetches other
+/// nodes' changes and the next push sends the remaining local ones.
 fn settle_parts(
     copy: &LocalCopy,
     written: &WriteOutcome,
@@ -273,7 +270,7 @@ fn settle_parts(
     for (chunk, hash) in &written.parts {
         let start = chunk * CHUNK;
         let mut bytes = [0; CHUNK as usize];
-        let end = usize::try_from(len.saturating_sub(start).min(CHUNK)).unwrap_or_default();
+        let end = len.saturating_sub(start).min(CHUNK) as usize;
         if let Some(bytes) = bytes.get_mut(..end) {
             copy.read(start, bytes)?;
         }
@@ -289,13 +286,13 @@ fn settle_parts(
     Ok(())
 }
 
-/// Sends pieces: all but the last are staged, which makes them visible with it.
+/// Uploads fragments. All but the last are staged, and the last is sent with the commit.
 struct PushUpload {
     shared: Arc<LocalTierShared>,
     to: Destination,
-    /// The number that pieces are staged under, once there are any.
+    /// The number of the push, once a fragment has been staged.
     push: Option<u64>,
-    /// The piece that goes with the commit, unless others follow.
+    /// The latest fragment, which is sent with the commit unless another one follows.
     last: Option<PushPiece>,
     whole: Vec<(u64, u128)>,
     staged: u64,
@@ -325,7 +322,7 @@ impl PushUpload {
         let Some(before) = self.last.replace(piece) else { return Ok(()) };
         self.staged += before.body.len() as u64;
         match self.push {
-            // The number of the first piece names the others.
+            // The number of the first write identifies the push.
             None => {
                 let number = self.stage(0, before).await.map_err(|error| error.errno())?;
                 self.push = Some(number);
@@ -363,7 +360,7 @@ impl PushUpload {
         }
     }
 
-    /// Sends the last piece and makes all visible.
+    /// Sends the last fragment and makes all of them visible.
     async fn commit(mut self, push: PushOp) -> Result<(WriteOutcome, Vec<(u64, u128)>), Errno> {
         while !self.under_way.is_empty() {
             self.staged().await?;
@@ -393,7 +390,7 @@ impl Drop for PushUpload {
     }
 }
 
-/// The bytes of a mask that are not zero, as ranges.
+/// Adds the ranges in which `mask`, which starts at offset `off`, is non-zero.
 pub fn of_mask(mask: &[u8], off: u64, into: &mut ByteRanges) {
     let mut begun = None;
     for (at, byte) in (off..).zip(mask) {

@@ -1,5 +1,5 @@
-//! Frees memory and files for copies, by dropping copies that nobody uses and that have no unpushed
-//! changes.
+//! Frees memory and file descriptors by evicting unused cached values in LRU order. Unpushed
+//! changes are never evicted, unless their value was deleted.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,18 +18,18 @@ use crate::quota::MappingPermit;
 use crate::ranges::ByteRanges;
 use crate::state::global::Destination;
 
-/// What part of a limit is freed at once.
+/// Eviction continues until `1 / HEADROOM_DIVISOR` of the memory limit is free.
 const SPARE: u64 = 32;
-/// When nothing else can be dropped, at most this many copies with unpushed changes are checked for
-/// whether their values were deleted, and so many at a time.
+/// If nothing else can be evicted, up to this many values with unpushed changes are checked for
+/// deletion.
 const ASKED: usize = 256;
 const AT_ONCE: usize = 16;
-/// Copies that are dropped at once beside the one that is needed.
+/// How many values are evicted at once when file descriptors run out.
 const MORE: usize = 32;
 
 impl LocalTierShared {
-    /// Takes memory for a part of a copy, and drops unused copies to make room: only the user's own
-    /// when the user's share is full.
+    /// Charges memory for a range of a cached value, evicting unused values if necessary. If the
+    /// user's own limit is exceeded, only that user's values are evicted.
     pub async fn charge(&self, copy: &Arc<LocalCopy>, range: Range<u64>) -> Result<(), Errno> {
         let mut charged = copy.charge(range.clone());
         if !matches!(charged, Err(Errno::NoMem | Errno::Quota)) {
@@ -44,7 +44,7 @@ impl LocalTierShared {
             if charged.is_err() {
                 charged = copy.charge(range.clone());
             }
-            // Frees a little more at once, since choosing what to drop looks at all copies.
+            // Free some headroom too, because choosing what to evict scans all cached values.
             let limit = self.budget.limit();
             if charged.is_ok() && self.budget.used() <= limit - limit / SPARE {
                 break;
@@ -59,8 +59,8 @@ impl LocalTierShared {
         }
     }
 
-    /// The same, but other parts of this copy may be dropped too. Must not be called while the copy
-    /// is being synchronised.
+    /// Like [`Self::charge`], but may also evict other parts of this value. The caller must not
+    /// hold the value's `sync_lock`.
     pub async fn make_room(&self, copy: &Arc<LocalCopy>, range: Range<u64>) -> Result<(), Errno> {
         match self.charge(copy, range.clone()).await {
             Err(Errno::NoMem | Errno::Quota) => {
@@ -71,7 +71,7 @@ impl LocalTierShared {
         }
     }
 
-    /// Drops the parts of a copy outside this range that are neither changed nor mapped.
+    /// Evicts the pages of a cached value that are clean, unmapped and outside `range`.
     async fn thin(
         &self,
         copy: &Arc<LocalCopy>,
@@ -90,13 +90,13 @@ impl LocalTierShared {
         copy.thin(&stays)
     }
 
-    /// The permit for one more copy of a user.
+    /// Acquires a permit to cache one more value for a user, evicting unused values if necessary.
     pub async fn place(&self, user: &str) -> Result<MappingPermit, Errno> {
         if let Some(place) = self.places.take(user) {
             return Ok(place);
         }
         let (mut place, mut more, mut written) = (None, MORE, Vec::new());
-        // A user who has half of all copies gets no more from the others.
+        // A user who already has half of all permits cannot take any from other users.
         let just_own = self.places.has_most(user);
         for slot in self.table.unused() {
             if just_own && slot.key.user != user {
@@ -118,8 +118,7 @@ impl LocalTierShared {
         place.ok_or(Errno::Quota)
     }
 
-    /// Drops what was not written here of the copies that were last used before `mark`, a time on the
-    /// table's clock.
+    /// Evicts the clean parts of the values that were last used before `mark` on the table's clock.
     pub async fn evict_idle(&self, mark: u64) -> Result<(), Errno> {
         let mut written = Vec::new();
         for slot in self.table.unused() {
@@ -132,8 +131,8 @@ impl LocalTierShared {
         Ok(())
     }
 
-    /// Drops the copy in a slot that nobody uses, or what of it was not written here; returns the
-    /// slot if something was.
+    /// Evicts an unused cached value, or only its clean pages. Returns the slot if the value
+    /// remains.
     async fn give_way(&self, slot: Arc<CopySlot>) -> Result<Option<Arc<CopySlot>>, Errno> {
         self.evict(&slot).await?;
         let Some(copy) = slot.copy() else {
@@ -147,13 +146,13 @@ impl LocalTierShared {
         Ok(Some(slot))
     }
 
-    /// Drops copies with unpushed changes of deleted values: nobody can push them any more.
+    /// Evicts those of these values that were deleted, because their changes can never be pushed.
     async fn forget_deleted(&self, slots: Vec<Arc<CopySlot>>) {
         let asked = slots.into_iter().take(ASKED).map(|slot| async move {
             let copy = slot.copy()?;
             let known = {
                 let chunks = copy.chunks();
-                // A copy that was written as a whole can still be pushed, as a new value.
+                // A value that was completely overwritten can still be pushed, as a new value.
                 chunks.generation.filter(|_| !chunks.is_replaced())?
             };
             let deadline = Instant::now() + self.patience;
@@ -168,7 +167,7 @@ impl LocalTierShared {
         self.meters.copies(self.table.copies());
     }
 
-    /// Drops the copy in a slot, unless somebody uses it or it has unpushed changes.
+    /// Evicts the cached value in a slot, unless it is in use or has unpushed changes.
     async fn evict(&self, slot: &CopySlot) -> Result<(), Errno> {
         let Some(copy) = slot.copy() else { return Ok(()) };
         let places = {

@@ -1,5 +1,5 @@
-//! Finds what was written here. Chunks are copied first, and the copy is hashed and sent, so that a
-//! writer cannot interfere. Long work runs on threads that no guest waits for.
+//! Finds locally modified chunks. Each chunk is copied before it is hashed and sent, so that a
+//! concurrent writer cannot interfere. Large scans run on blocking threads, off the guest workers.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,14 +12,13 @@ use super::copy::LocalCopy;
 use crate::errno::Errno;
 use crate::wire::state::{CHUNK, chunk_hash};
 
-/// Bytes that are worked on at once: they stay in a core's cache.
+/// The bytes that are processed at a time, sized to stay in a core's cache.
 const BUFFER: u64 = 256 << 10;
-/// Most bytes that the calling guest worker hashes itself, in some 50 µs.
+/// The most bytes that a guest worker hashes itself, which takes about 50 µs.
 const INLINE: u64 = 128 << 10;
-/// Least bytes for which another thread helps.
 const SHARE: u64 = 8 << 20;
 
-/// Threads for long work.
+/// Limits the number of blocking threads that scan and copy values.
 pub struct HashPool {
     permits: Arc<Semaphore>,
     count: usize,
@@ -27,12 +26,11 @@ pub struct HashPool {
 }
 
 impl HashPool {
-    /// At most so many at once.
     pub fn new(count: usize, runtime: Handle) -> Self {
         Self { permits: Arc::new(Semaphore::new(count)), count, runtime }
     }
 
-    /// Runs work on so many bytes, on this thread when it is short.
+    /// Runs work on `bytes` of data: inline if that is small, and otherwise on a blocking thread.
     pub async fn work<T: Send + 'static>(
         &self,
         bytes: u64,
@@ -44,7 +42,6 @@ impl HashPool {
         self.apart(work).await
     }
 
-    /// Runs work on another thread.
     pub async fn apart<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -57,7 +54,7 @@ impl HashPool {
         done.await.map_err(|_| Errno::Io)
     }
 
-    /// Cuts ranges into shares, one for each thread that is worth starting.
+    /// Splits ranges into one batch for each thread that is worth using.
     pub fn shares(&self, places: Vec<Range<u64>>) -> Vec<Vec<Range<u64>>> {
         let total = size(&places);
         let count = (total / SHARE).clamp(1, self.count as u64);
@@ -82,26 +79,25 @@ impl HashPool {
     }
 }
 
-/// How many bytes there are in all.
 pub fn size(places: &[Range<u64>]) -> u64 {
     places.iter().map(|place| place.end - place.start).sum()
 }
 
-/// Calls `found` for each chunk that changed since its last synchronisation, with its number, hash
-/// and bytes. Ends early when that returns `false`.
+/// Calls `visit` with the index, hash and bytes of each chunk that was modified since its last
+/// synchronisation. Stops early if it returns `false`.
 pub fn changed(
     copy: &LocalCopy,
     places: &[Range<u64>],
     mut each: impl FnMut(u64, u128, &[u8]) -> bool,
 ) -> Result<(), Errno> {
     let most = size(places).min(BUFFER);
-    let mut buffer = vec![0; usize::try_from(most).unwrap_or_default()];
+    let mut buffer = vec![0; most as usize];
     let mut known = Vec::new();
     for place in places {
         let mut at = place.start;
         while at < place.end {
             let end = place.end.min(at + BUFFER);
-            let part = usize::try_from(end - at).unwrap_or_default();
+            let part = (end - at) as usize;
             let Some(bytes) = buffer.get_mut(..part) else { return Err(Errno::Io) };
             copy.read(at, bytes)?;
             hashes(&copy.chunks(), at..end, &mut known);
@@ -123,7 +119,7 @@ fn hashes(known: &LocalChunks, range: Range<u64>, into: &mut Vec<u128>) {
     into.extend(chunks(range).map(|chunk| known.hash(chunk)));
 }
 
-/// The chunks of these ranges that were written here, as runs of bytes.
+/// Returns the byte ranges of the locally modified chunks within these ranges.
 pub async fn dirty(
     crew: &HashPool,
     copy: &Arc<LocalCopy>,

@@ -1,4 +1,4 @@
-//! The values that this node knows: for each its lock and, where there is one, its copy.
+//! The table of keys that are in use on this node, each with its local lock and its cached value.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -10,39 +10,34 @@ use super::copy::LocalCopy;
 use super::locks::LocalLock;
 use crate::wire::shards::StateKey;
 
-/// The lock and the copy of one key.
+/// The local lock and the cached value of one key.
 pub struct CopySlot {
-    /// The key.
     pub key: Arc<StateKey>,
-    /// Its lock among the instances of this node.
     pub lock: LocalLock,
-    /// Held while a copy is made: there is at most one.
+    /// Held while the value is added to the cache, so that it is cached only once.
     pub making: tokio::sync::Mutex<()>,
     copy: Mutex<Option<Arc<LocalCopy>>>,
-    /// How many copies of deleted values were here.
+    /// How many cached values were removed from this slot because they had been deleted.
     deleted: AtomicU64,
 }
 
 impl CopySlot {
-    /// The copy, if there is one.
     pub fn copy(&self) -> Option<Arc<LocalCopy>> {
         self.copy.lock().clone()
     }
 
-    /// How many copies were here of values that were deleted.
     pub fn deleted(&self) -> u64 {
         self.deleted.load(Ordering::Acquire)
     }
 
-    /// An earlier copy of this slot, if anybody still uses it.
+    /// Upgrades a reference to a cached value of this slot, if the value still exists.
     pub fn still(&self, copy: &Weak<LocalCopy>) -> Option<Arc<LocalCopy>> {
-        // Under this lock nobody can find it unused at the same moment.
+        // The lock prevents a concurrent eviction from finding the value unused.
         let _place = self.copy.lock();
         copy.upgrade()
     }
 }
 
-/// All of them.
 #[derive(Default)]
 pub struct CopyTable {
     slots: DashMap<Arc<StateKey>, Arc<CopySlot>>,
@@ -51,7 +46,7 @@ pub struct CopyTable {
 }
 
 impl CopyTable {
-    /// The slot of a key; made if there is none.
+    /// Returns the slot of a key, and creates it if necessary.
     pub fn slot(&self, key: StateKey) -> Arc<CopySlot> {
         if let Some(slot) = self.slots.get(&key) {
             return slot.clone();
@@ -69,24 +64,22 @@ impl CopyTable {
         self.slots.entry(key.clone()).or_insert_with(make).clone()
     }
 
-    /// The slot of a key, if there is one.
     pub fn find(&self, key: &StateKey) -> Option<Arc<CopySlot>> {
         self.slots.get(key).map(|slot| slot.clone())
     }
 
-    /// Removes a slot that nobody but the caller uses.
+    /// Releases a slot, and removes it if it is empty and has no other users.
     pub fn leave(&self, slot: Arc<CopySlot>) {
         if slot.copy.lock().is_some() || !slot.lock.is_idle() {
             return;
         }
-        // The count can only grow under the table's lock, or through other references that count
-        // too.
+        // The reference count can grow only under the table's lock, or from another reference that
+        // is already counted.
         self.slots.remove_if(&slot.key, |_, known| {
             Arc::strong_count(known) == 2 && known.lock.is_idle() && known.copy.lock().is_none()
         });
     }
 
-    /// Puts a copy into its slot.
     pub fn put(&self, slot: &CopySlot, copy: Arc<LocalCopy>) {
         copy.touch(self.now());
         if slot.copy.lock().replace(copy).is_none() {
@@ -94,7 +87,7 @@ impl CopyTable {
         }
     }
 
-    /// Takes this copy out of its slot, if it is there: it is of a value that was deleted.
+    /// Marks a cached value as deleted, and removes it from its slot if it is still there.
     pub fn forget(&self, slot: &CopySlot, copy: &Arc<LocalCopy>) {
         copy.set_stale();
         let mut place = slot.copy.lock();
@@ -105,7 +98,6 @@ impl CopyTable {
         }
     }
 
-    /// Takes all copies of a user out of their slots.
     pub fn forget_user(&self, user: &str) {
         let its = self.slots.iter().filter(|slot| slot.key.user == user);
         for slot in its.map(|slot| slot.clone()).collect::<Vec<_>>() {
@@ -116,10 +108,10 @@ impl CopyTable {
         }
     }
 
-    /// Takes the copy out of a slot if nobody uses it and `may_go` says so.
+    /// Removes the cached value from a slot if it is unused and `can_evict` allows it.
     pub fn evict(&self, slot: &CopySlot, may_go: impl FnOnce(&LocalCopy) -> bool) -> bool {
         let mut place = slot.copy.lock();
-        // New references to it are made only here, under this lock.
+        // New references to an unused value are created only under this lock.
         let unused = |copy: &&Arc<LocalCopy>| Arc::strong_count(copy) == 1;
         if !place.as_ref().filter(unused).is_some_and(|copy| may_go(copy)) {
             return false;
@@ -131,23 +123,22 @@ impl CopyTable {
         true
     }
 
-    /// The next time on the tier's own clock.
+    /// Advances the logical clock that orders the uses of values.
     pub fn now(&self) -> u64 {
         self.clock.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// How many copies there are.
     pub fn copies(&self) -> usize {
         self.copies.load(Ordering::Relaxed)
     }
 
-    /// How many keys it knows.
+    /// The number of keys in the table.
     #[cfg(test)]
     pub fn slots(&self) -> usize {
         self.slots.len()
     }
 
-    /// Slots whose copies nobody uses, those first that were used longest ago.
+    /// The slots whose cached values are unused, least recently used first.
     pub fn unused(&self) -> Vec<Arc<CopySlot>> {
         let mut unused: Vec<(u64, Arc<CopySlot>)> = Vec::new();
         for slot in self.slots.iter() {

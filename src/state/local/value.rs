@@ -1,4 +1,4 @@
-//! A copy as one call uses it, and writing it from the host.
+//! A call's handle to a cached value, and writes to it by the host.
 
 use std::any::Any;
 use std::ops::Range;
@@ -16,13 +16,10 @@ use crate::memfd::Memfd;
 use crate::state::access::{CopyWriter, MissingValue, ValueCopy, ValuePart};
 use crate::wire::state::{CHUNK, MAX_VALUE};
 
-/// The copy of a value as one call uses it: see [`ValueCopy`].
+/// Implements [`CachedValueHandle`].
 pub struct UsedValue {
-    /// The call.
     pub inner: Arc<CallHoldings>,
-    /// The key.
     pub key: Box<str>,
-    /// The copy.
     pub copy: Arc<LocalCopy>,
 }
 
@@ -79,16 +76,14 @@ impl ValueCopy for UsedValue {
     }
 }
 
-/// What is being written.
+/// A write by the host that is in progress.
 struct ValueWriting {
     copy: Arc<LocalCopy>,
     range: Range<u64>,
-    /// All of the value.
     all: bool,
     _gate: OwnedMutexGuard<()>,
 }
 
-/// Prepares to write all of a value.
 pub async fn write_all(
     inner: &Arc<CallHoldings>,
     key: &str,
@@ -97,12 +92,12 @@ pub async fn write_all(
     if len > MAX_VALUE {
         return Err(Errno::TooBig);
     }
-    // All is overwritten, so nothing is fetched.
+    // The whole value is overwritten, so nothing is fetched.
     let copy = inner.open(key, MissingValue::Begin(0), None).await?;
     let charged = inner.shared.make_room(&copy, 0..len).await;
     if let Err(error) = charged {
         drop(copy);
-        // A value that was begun for this read does not exist.
+        // Remove a value that was created only for this write.
         inner
             .shared
             .table
@@ -114,7 +109,6 @@ pub async fn write_all(
     Ok(Box::new(ValueWriting { copy, range: 0..len, all: true, _gate: gate }))
 }
 
-/// Prepares to write a part of a value.
 pub async fn write_part(
     inner: &Arc<CallHoldings>,
     key: &str,
@@ -124,12 +118,12 @@ pub async fn write_part(
     let range = part.off..part.end()?;
     let copy = inner.open(key, missing, None).await?;
     if range.end > copy.len() && !copy.chunks().is_own() {
-        // The value may have grown at its owner.
+        // The value may have grown at the primary.
         let wish =
             PullRequest { range: copy.len()..range.end, absent: true, changed: true, keep: false };
         let pulled = pull::pull(&inner.shared, &copy, inner.to(key)?, wish).await;
         match inner.told(key, Some(&copy), pulled) {
-            // The value is only here.
+            // The value exists only locally.
             Err(Errno::NoEnt) => return Err(Errno::Inval),
             pulled => pulled?,
         }
@@ -140,11 +134,11 @@ pub async fn write_part(
     inner.shared.make_room(&copy, range.clone()).await?;
     let gate = loop {
         let gate = copy.gate.clone().lock_owned().await;
-        // The value may have become shorter meanwhile.
+        // The value may have shrunk in the meantime.
         if range.end > copy.len() {
             return Err(Errno::Inval);
         }
-        // Chunks that are written in part must be here; the others need not.
+        // Only the chunks that are partly overwritten must be resident.
         let edges = [range.start, range.end].into_iter().filter(|edge| !edge.is_multiple_of(CHUNK));
         let missing =
             edges.map(|edge| edge..edge + 1).find(|edge| !copy.chunks().has(edge.clone()));
@@ -154,7 +148,7 @@ pub async fn write_part(
         let pulled = pull::pull(&inner.shared, &copy, inner.to(key)?, wish).await;
         inner.told(key, Some(&copy), pulled)?;
     };
-    // The memory that was taken before may have been dropped for others since.
+    // The pages that were charged above may have been evicted since.
     copy.charge(range.clone())?;
     copy.chunks().touch(range.clone());
     Ok(Box::new(ValueWriting { copy, range, all: false, _gate: gate }))

@@ -1,6 +1,6 @@
-//! Deadlocks on this node: a wait that would never end fails. Circles among calls of this node are
-//! found at once. Circles that include locks of the cluster are found by polling, within some
-//! tenths of a second.
+//! Deadlock detection for local locks, using a wait-for graph. A wait that would deadlock fails
+//! with `FAASM_EDEADLK`. Cycles among the calls on this node are found immediately. Cycles that
+//! involve global locks are found by polling, within a few tenths of a second.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -17,13 +17,13 @@ use crate::errno::Errno;
 use crate::id::CallId;
 use crate::wire::locks::LockMode;
 
-/// How often to check for circles that include locks of the cluster. A circle must be seen twice: a
-/// single check can count a lock as held whose release is on its way.
+/// How often to check for cycles that involve global locks. A cycle must be seen twice, because one
+/// check can count a lock as held while its release is in flight.
 const LOOK: Duration = Duration::from_millis(100);
 
 /// What a call waits for.
 enum WaitEdge {
-    /// A lock, with its number in line.
+    /// A local lock, with the waiter's ticket.
     Lock(Arc<CopySlot>, u64),
     Child(CallId),
 }
@@ -32,7 +32,7 @@ enum WaitEdge {
 #[derive(Default)]
 pub struct WaitGraph {
     graph: Mutex<WaitEdges>,
-    /// Whether a task checks for circles.
+    /// Whether a task is polling for cycles.
     watched: AtomicBool,
 }
 
@@ -40,7 +40,6 @@ pub struct WaitGraph {
 struct WaitEdges {
     edges: HashMap<LockHolder, WaitEdge>,
     calls: HashMap<CallId, LockHolder>,
-    /// Waits for locks so far.
     numbers: u64,
 }
 
@@ -53,7 +52,7 @@ impl WaitEdges {
         }
     }
 
-    /// Whether one of these waits for `wanted`, directly or through others.
+    /// Whether any call in `from` is or transitively waits for `target`.
     fn leads(&self, from: Vec<LockHolder>, wanted: LockHolder) -> bool {
         let mut seen: HashSet<LockHolder> = from.iter().copied().collect();
         let mut open = from;
@@ -66,10 +65,9 @@ impl WaitEdges {
         false
     }
 
-    /// Follows a call to the child that it awaits, and so on, and returns the first wait for a
-    /// lock.
+    /// Follows a chain of awaited children to the first wait for a lock.
     fn first_in_line(&self, mut who: LockHolder) -> Option<(Arc<CopySlot>, u64)> {
-        // At most as many steps as there are calls.
+        // The bound guards against a cycle of awaits.
         for _ in 0..self.calls.len() {
             match self.edges.get(&who)? {
                 WaitEdge::Lock(slot, number) => return Some((slot.clone(), *number)),
@@ -86,7 +84,7 @@ impl WaitGraph {
         self.graph.lock().calls.insert(call, who);
     }
 
-    /// Removes a call that ended.
+    /// Removes a call that has terminated.
     pub fn exit(&self, call: CallId, who: LockHolder) {
         let mut graph = self.graph.lock();
         graph.edges.remove(&who);
@@ -95,8 +93,8 @@ impl WaitGraph {
         }
     }
 
-    /// Notes that a call awaits a child, or none any more. If the child waits, even through others,
-    /// for a lock of this call, it would never end: its wait fails.
+    /// Records which child a call is awaiting, if any. If the child transitively waits for a lock
+    /// that this call holds, the child's wait fails.
     pub fn awaits(&self, who: LockHolder, child: Option<CallId>) {
         let mut graph = self.graph.lock();
         let Some(child) = child else {
@@ -118,8 +116,8 @@ impl WaitGraph {
         who: LockHolder,
         mode: LockMode,
     ) -> Result<Option<WaitPlace<'a>>, Errno> {
-        // Under this lock no other call begins to wait. A lock that is released meanwhile can only
-        // break a circle.
+        // The graph's lock keeps other calls from starting to wait. A concurrent release can only
+        // break a cycle.
         let mut graph = self.graph.lock();
         graph.numbers += 1;
         let number = graph.numbers;
@@ -132,7 +130,7 @@ impl WaitGraph {
         if cycle { Err(Errno::DeadLk) } else { Ok(Some(waiting)) }
     }
 
-    /// Who waits for whom; nothing when nobody waits for a lock.
+    /// Returns the wait-for graph, or an empty one if no call is waiting for a lock.
     fn all(&self) -> BTreeMap<CallId, Vec<CallId>> {
         let graph = self.graph.lock();
         if !graph.edges.values().any(|edge| matches!(edge, WaitEdge::Lock(..))) {
@@ -149,7 +147,7 @@ impl WaitGraph {
         waits.collect()
     }
 
-    /// The waits for locks among those of these calls.
+    /// Returns the waits of these calls for local locks.
     fn for_locks(&self, calls: &[CallId]) -> Vec<(Arc<CopySlot>, u64)> {
         let graph = self.graph.lock();
         let wait = |call: &CallId| match graph.edges.get(graph.calls.get(call)?)? {
@@ -161,7 +159,7 @@ impl WaitGraph {
 }
 
 impl LocalTierShared {
-    /// Takes a lock among the instances of this node, waiting for it as long as the future lives.
+    /// Acquires a local lock. Dropping the future cancels the wait.
     pub async fn take(
         self: &Arc<Self>,
         slot: &Arc<CopySlot>,
@@ -178,7 +176,7 @@ impl LocalTierShared {
         told
     }
 
-    /// Looks for circles over locks of the cluster as long as calls wait for locks here.
+    /// Polls for cycles that involve global locks, for as long as calls wait for local locks.
     async fn watch(self: Arc<Self>) {
         let mut seen = Vec::new();
         loop {
@@ -186,7 +184,7 @@ impl LocalTierShared {
             let mut waits = self.waits.all();
             if waits.is_empty() {
                 self.waits.watched.store(false, Ordering::Release);
-                // A call that began to wait just now relied on this task.
+                // A call that has just started to wait may be relying on this task.
                 waits = self.waits.all();
                 if waits.is_empty() || self.waits.watched.swap(true, Ordering::AcqRel) {
                     return;
@@ -204,7 +202,7 @@ impl LocalTierShared {
     }
 }
 
-/// A place in the queue; dropping it leaves the queue.
+/// A position in a lock's queue. Dropping it leaves the queue.
 struct WaitPlace<'a> {
     waits: &'a WaitGraph,
     slot: &'a Arc<CopySlot>,
@@ -220,7 +218,7 @@ impl Drop for WaitPlace<'_> {
         if self.over {
             return;
         }
-        // A check for circles sees both the place in the queue and the wait, or neither.
+        // A cycle check must see both the queue entry and the edge, or neither.
         let mut graph = self.waits.graph.lock();
         graph.edges.remove(&self.who);
         // The lock may have been granted just now.

@@ -1,4 +1,4 @@
-//! Where the bytes of a first pull come from: this node's own copy of the shard, or an answer that may break off.
+//! Tests of first pulls, from the local replica or from replies that may be interrupted.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,13 +21,13 @@ use crate::wire::state::{
 
 const LEN: usize = (5 << 20) + 77;
 
-/// The owner as a node sees it that has a copy of the shard, and a connection that breaks.
+/// The global tier as seen by a node that has a replica and an unreliable connection.
 struct OwnerFromNode {
     owner: Arc<Memory>,
     stored: Mutex<Option<(ValueVersion, Vec<u8>)>>,
     /// Chunks from this one on cannot be read here.
     readable: AtomicUsize,
-    /// So many of the next long answers break off in the middle.
+    /// The number of upcoming replies that are interrupted halfway.
     breaks: AtomicUsize,
 }
 
@@ -96,7 +96,7 @@ struct PullFixture {
 }
 
 impl PullFixture {
-    /// A value, which the node's copy of the shard has too.
+    /// Creates a value that is also in the local replica.
     fn new() -> Self {
         let world = TierFixture::new();
         let bytes: Vec<u8> = (0..LEN).map(|at| (at * 31 / 7) as u8).collect();
@@ -110,7 +110,8 @@ impl PullFixture {
         Self { world, view }
     }
 
-    /// Pulls on a new node, checks the bytes and that a push finds nothing changed; gives how many the owner sent.
+    /// Pulls on a new node, checks the bytes and that a push finds no changes, and returns the
+    /// number of bytes that the primary sent.
     async fn first_pull(&self) -> Result<u64, Errno> {
         self.world.memory.moved();
         let host = call(&self.world.node_over(self.view.clone(), (1 << 40, 1 << 40), 16));

@@ -1,4 +1,4 @@
-//! Budgets, eviction, and what is left of calls that ended.
+//! Tests of budgets, eviction and the cleanup after calls.
 
 use std::sync::atomic::Ordering;
 
@@ -93,7 +93,7 @@ async fn many_values_have_a_copy_each_and_calls_leave_nothing_else() {
         assert_eq!(host.try_lock(&name, crate::wire::locks::LockMode::Write), Some(Ok(())));
     }
     assert_eq!((node.copies(), node.memory_used()), (0, 0));
-    assert_eq!(node.shared.table.slots(), 0, "places of keys are left");
+    assert_eq!(node.shared.table.slots(), 0, "slots were leaked");
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Locks: among the instances of a node, and what comes of those of the cluster.
+//! Tests of local locks, and of the effects of global locks on the local tier.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Tests of the local tier over a global one in memory.
+//! Tests of the local tier over an in-memory global tier.
 
 mod first_pulls;
 mod limits;
@@ -75,7 +75,7 @@ fn call(node: &LocalTier) -> Arc<dyn StateHost> {
     node.open(CallId::random(), &Name::new("tester").unwrap())
 }
 
-/// All of a value, mapped as an instance has it.
+/// A value that is mapped as it would be in an instance.
 struct MappedValue {
     value: Arc<dyn ValueCopy>,
     _window: Box<dyn Any + Send + Sync>,

@@ -1,4 +1,4 @@
-//! Pushes and pulls of two nodes against a model of what they mean.
+//! Checks the pushes and pulls of two nodes against a reference model.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,10 +21,10 @@ const SIZE: usize = CHUNK as usize;
 /// Not whole chunks.
 const LEN: usize = 5 * SIZE + 700;
 
-/// One node, as it should be.
+/// The expected state of one node.
 struct TierModel {
     local: Vec<u8>,
-    /// Each chunk as it was when it was last the owner's.
+    /// The contents of each chunk at its last synchronisation.
     synced: Vec<u8>,
     flagged: Vec<bool>,
 }
@@ -44,7 +44,7 @@ impl TierModel {
         self.flagged.fill(false);
     }
 
-    /// Just some bytes: a chunk is clean afterwards only if it is the owner's.
+    /// Pushes some bytes. A chunk is clean afterwards only if it matches the primary.
     fn push_bytes(&mut self, global: &mut [u8], which: impl Fn(usize) -> bool) {
         let sent: Vec<usize> = (0..LEN).filter(|at| which(*at)).collect();
         for at in sent {

@@ -1,5 +1,5 @@
-//! What others write, make and delete meanwhile: nothing of it is lost, and no push says that it did
-//! what it did not.
+//! Tests of concurrent writes, creations and deletions by other calls. None of them may be lost,
+//! and no push may report a false success.
 
 use bytes::Bytes;
 use futures_util::FutureExt;

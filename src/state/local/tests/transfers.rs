@@ -1,4 +1,4 @@
-//! What is transferred, and what comes of values that change, grow and go.
+//! Tests of what is transferred when values change, grow and are deleted.
 
 use super::{MappedValue, TierFixture, call, key, set, set_part};
 use crate::errno::Errno;
