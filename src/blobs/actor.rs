@@ -1,13 +1,13 @@
-//! The repair actor: feeds [`RepairPlan`] and performs its effects.
+//! The repair actor, which feeds events to [`RepairPlan`] and performs its effects.
 //!
-//! Its supervisor is [`crate::actor::keep`]: it is started again when it fails, and finds what is
-//! due by itself, since every connected peer is new to it.
+//! [`crate::actor::keep`] restarts the actor when it fails. No state needs to survive a restart:
+//! every connected peer is new to the new actor, and therefore gets a repair round.
 //!
-//! | child | on failure | on shutdown |
+//! | Child | On failure | On shutdown |
 //! |---|---|---|
-//! | job | taken for an incomplete one, retried | aborted |
-//! | peers watch | ends with the connections | aborted |
-//! | timer | | aborted |
+//! | Repair task | Treated as incomplete and retried | Aborted |
+//! | Peer watcher | Ends when the network stops | Aborted |
+//! | Timer | | Aborted |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,60 +26,58 @@ use crate::actor::Supervised;
 use crate::id::NodeId;
 use crate::net::PeerTable;
 
-/// How often the actor looks whether the members changed, which nothing tells it.
+/// How often the actor polls the membership, for which there are no change notifications.
 const LOOK: Duration = Duration::from_millis(250);
 
-/// What the actor is told.
 pub enum RepairMessage {
-    /// For [`RepairPlan`].
     Event(RepairEvent),
-    /// Look at the members and the blobs now.
+    /// Check the membership and the surplus blobs now.
     Look,
-    /// Fail, as a bug would.
+    /// Simulates a bug.
     #[cfg(test)]
     Fail,
 }
 
-/// Handle of the repair actor. Cheap to clone.
+/// The handle of the repair actor. Cheap to clone.
 #[derive(Clone)]
 pub struct RepairHandle {
     kept: Supervised,
     current: CurrentRepairActor,
 }
 
-/// The actor that lives now.
+/// The running actor, which is replaced at every restart.
 type CurrentRepairActor = Arc<Mutex<Option<ActorRef<RepairMessage>>>>;
 
 impl RepairHandle {
-    /// Starts it.
     pub async fn start(rounds: RepairRounds) -> Result<Self, BlobError> {
         let current = CurrentRepairActor::default();
         let of_actor = current.clone();
         let make = move || RepairActor { rounds: rounds.clone(), current: of_actor.clone() };
         match crate::actor::keep(make).await {
             Ok(kept) => Ok(Self { kept, current }),
-            Err(e) => Err(BlobError::Io(format!("the repair actor did not start: {e}"))),
+            Err(e) => Err(BlobError::Io(format!("failed to start the repair actor: {e}"))),
         }
     }
 
-    /// Tells that a copy that should have been made on this peer was not.
+    /// Reports that a put failed to store a replica on this peer.
     pub fn missed(&self, peer: NodeId) {
         self.tell(RepairMessage::Event(RepairEvent::Missed(peer)));
     }
 
-    /// Makes it look at the members now.
+    /// Checks the membership without waiting for the next poll.
     pub fn look(&self) {
         self.tell(RepairMessage::Look);
     }
 
     fn tell(&self, message: RepairMessage) {
         if let Some(actor) = &*self.current.lock() {
-            // It fails when the actor has failed, or the node stops: who comes then looks at all.
+            // This fails only if the actor has failed or the node is stopping. A restarted actor
+            // checks everything anyway.
             let _ = actor.send_message(message);
         }
     }
 
-    /// Stops it; what it had begun is given up. Bounded by `grace`.
+    /// Stops the actor and aborts its task, waiting at most `grace`.
     pub async fn stop(&self, grace: Duration) {
         self.kept.stop();
         let actor = self.current.lock().take();
@@ -90,7 +88,7 @@ impl RepairHandle {
         }
     }
 
-    /// Makes the actor fail, as a bug would.
+    /// Makes the actor fail, to simulate a bug.
     #[cfg(test)]
     pub fn fail(&self) {
         self.tell(RepairMessage::Fail);
@@ -105,9 +103,9 @@ struct RepairActor {
 struct RepairState {
     core: RepairPlan,
     rounds: RepairRounds,
-    /// None before the first look, which then finds a change.
+    /// `None` until the first poll, which therefore reports a change.
     members: Option<Vec<NodeId>>,
-    /// When the blobs were last sorted by them.
+    /// When the blobs were last reclassified.
     sorted: Instant,
     watch: AbortHandle,
     job: Option<AbortHandle>,
@@ -144,7 +142,7 @@ impl Actor for RepairActor {
         let event = match message {
             RepairMessage::Event(event) => event,
             #[cfg(test)]
-            RepairMessage::Fail => return Err("a test wants it".into()),
+            RepairMessage::Fail => return Err("failure injected by a test".into()),
             RepairMessage::Look => {
                 let changed = state.look_at_members().await;
                 RepairEvent::Looked { changed, surplus: state.rounds.local.surplus() > 0 }
@@ -170,10 +168,10 @@ impl Drop for RepairState {
 }
 
 impl RepairState {
-    fn begin(&mut self, job: RepairJob, myself: ActorRef<RepairMessage>) {
+    fn begin(&mut self, task: RepairJob, myself: ActorRef<RepairMessage>) {
         let rounds = self.rounds.clone();
         let work = self.rounds.local.runtime().spawn(async move {
-            match job {
+            match task {
                 RepairJob::Round(peer) => rounds.round(peer).await,
                 RepairJob::Settle => rounds.settle().await,
             }
@@ -183,15 +181,16 @@ impl RepairState {
             let complete = match work.await {
                 Ok(Ok(())) => true,
                 Ok(Err(why)) => {
-                    tracing::info!(?job, why = why.join("; "), "repair was not completed");
+                    tracing::info!(job = ?task, why = why.join("; "), "blob repair is incomplete");
                     false
                 }
                 Err(error) => {
-                    tracing::error!(?job, %error, "repair was abandoned");
+                    tracing::error!(job = ?task, %error, "the blob repair task failed");
                     false
                 }
             };
-            let _ = myself.send_message(RepairMessage::Event(RepairEvent::Ended { job, complete }));
+            let event = RepairEvent::Ended { job: task, complete };
+            let _ = myself.send_message(RepairMessage::Event(event));
         });
     }
 
@@ -206,8 +205,9 @@ impl RepairState {
         self.timer = Some(timer.abort_handle());
     }
 
-    /// Whether the members changed; then kept and cached blobs are sorted again. They are sorted
-    /// every minute, too: a change that was taken back between two looks was not seen.
+    /// Returns whether the membership changed, and reclassifies the local blobs if so. They are
+    /// also reclassified every minute, because a change that is reverted between two polls goes
+    /// unnoticed.
     async fn look_at_members(&mut self) -> bool {
         let nodes = self.rounds.members.all();
         let changed = self.members.as_ref() != Some(&nodes);
@@ -217,7 +217,7 @@ impl RepairState {
         self.sorted = Instant::now();
         let RepairRounds { members, local, .. } = &self.rounds;
         if changed {
-            tracing::info!(members = ?nodes, "blobs are kept by these nodes now");
+            tracing::info!(members = ?nodes, "the set of nodes that store blobs changed");
         }
         let is_target =
             |hash: &_| rendezvous::targets(hash, &nodes, members.copies).contains(&members.me);

@@ -1,10 +1,10 @@
-//! Work on disks and on many bytes, away from the threads that serve connections.
+//! Moves disk I/O and hashing off the threads that serve connections.
 
 use tokio::runtime::Handle;
 
 use super::BlobError;
 
-/// Runs what would hold a thread for long on the runtime's blocking pool.
+/// Runs `work` on the runtime's blocking pool.
 pub async fn blocking<T, F>(runtime: &Handle, work: F) -> Result<T, BlobError>
 where
     T: Send + 'static,
@@ -12,6 +12,6 @@ where
 {
     match runtime.spawn_blocking(work).await {
         Ok(done) => done,
-        Err(e) => Err(BlobError::Io(format!("the work on it was abandoned: {e}"))),
+        Err(e) => Err(BlobError::Io(format!("a blocking task failed: {e}"))),
     }
 }

@@ -1,5 +1,5 @@
-//! A bucket of an S3 service that all nodes share. An object has the bytes of a blob's file, as
-//! [`format`](super::format) has them, and is checked like one.
+//! The client of an S3 bucket that all nodes share. An object has the same
+//! [`format`](super::format) as a blob file, and is verified in the same way.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,52 +20,50 @@ use super::{BlobError, MAX_BLOB};
 use crate::config::S3Options;
 use crate::id::BlobHash;
 
-/// Longest wait for a connection.
 const CONNECT: Duration = Duration::from_secs(3);
-/// Longest silence of the service in an answer. While a blob is sent there is none to wait for: the
-/// system gives up a connection on which nothing is taken.
+/// How long the service may be silent during a response. It does not apply to uploads, where the
+/// operating system closes a connection that makes no progress.
 const SILENCE: Duration = Duration::from_secs(10);
-/// Slower than this, in bytes per second, no blob is sent to the service.
+/// The lowest upload throughput that is tolerated, in bytes per second.
 const SLOWEST: u64 = 256 << 10;
-/// Tries of a request after the first; only where the service had a problem of its own.
+/// Only transient failures of the service are retried.
 const RETRIES: usize = 3;
-/// No try begins later than this after the first.
+/// No retry starts later than this after the first attempt.
 const RETRY_TIME: Duration = Duration::from_secs(10);
-/// How long a request of no bytes may take, all tries together.
+/// The timeout of a request, including its retries but excluding the time to transfer a blob.
 const REQUEST: Duration = Duration::from_secs(20);
-/// How long a node waits at its start to hear whether the bucket can be used.
+/// The timeout of each request with which a starting node checks the bucket.
 const PROBE: Duration = Duration::from_secs(5);
-/// Longest part of a service's own error text that is told.
+/// Error messages from the service are truncated to this many characters.
 const MAX_TEXT: usize = 600;
 
-/// The bucket. Cheap to clone.
+/// Cheap to clone.
 #[derive(Clone)]
 pub struct BlobBucket {
     store: Arc<dyn ObjectStore>,
-    /// The same, for what is sent.
+    /// The same bucket without a read timeout, for uploads.
     sending: Arc<dyn ObjectStore>,
-    /// For errors: the bucket's name and where it is.
+    /// The bucket's name and endpoint, for error messages.
     name: String,
-    /// The same: where its keys are from.
+    /// Where the credentials come from, for error messages.
     keys: Arc<str>,
     prefix: Path,
     receiving: Arc<TransferBudget>,
 }
 
 impl BlobBucket {
-    /// Prepares requests; makes none.
+    /// Creates the client without sending any request.
     pub fn open(options: &S3Options, keys: &Keys) -> Result<Self, BlobError> {
         Self::patient(options, keys, SILENCE)
     }
 
-    /// The same, with another longest silence in answers.
     pub(super) fn patient(
         options: &S3Options,
         keys: &Keys,
         silence: Duration,
     ) -> Result<Self, BlobError> {
-        // The process's default, which the client takes. It is an error if there is one already,
-        // and then that one is taken.
+        // The client uses the default provider of the process. If one is already installed, this
+        // call fails and that provider is used.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let mut name = format!("bucket `{}`", options.bucket);
         if let Some(endpoint) = &options.endpoint {
@@ -80,26 +78,26 @@ impl BlobBucket {
             built.map_err(|error| BlobError::Bucket(format!("{name}: {error}")))
         };
         let store = Arc::new(build(client.clone().with_read_timeout(silence))?);
-        // That limit would count from the first byte that is sent.
+        // The read timeout would start at the first byte of an upload.
         let sending = Arc::new(build(client)?);
         let keys = keys.from.as_str().into();
         Ok(Self { sending, keys, ..Self::over(store, name, &options.prefix) })
     }
 
-    /// Over any store of objects.
+    /// Wraps an arbitrary object store.
     pub fn over(store: Arc<dyn ObjectStore>, name: String, prefix: &str) -> Self {
         let (receiving, sending) = (Arc::new(TransferBudget::new()), store.clone());
         Self { store, sending, name, keys: "".into(), prefix: Path::from(prefix), receiving }
     }
 
-    /// Looks whether the bucket can be used. A service that cannot be reached now is not an error:
-    /// it may be back when it is needed.
+    /// Checks that the bucket is usable. An unreachable service is not an error, because it may be
+    /// back by the time it is needed.
     pub async fn probe(&self) -> Result<(), BlobError> {
         let object = self.object(&BlobHash([0; 32]));
         let mut found = self.within(PROBE, self.store.get_range(&object, 0..1)).await;
         if let Err(BucketFailure::Denied(_)) = found {
-            // Keys that may not list the bucket are told so of what is missing, too. So it is put
-            // there.
+            // Without permission to list the bucket, a missing object is also reported as access
+            // denied. Create the object to distinguish the two cases.
             let put = self.sending.put(&object, PutPayload::from_static(b"?"));
             found = match self.within(PROBE, put).await {
                 Ok(_) => self.within(PROBE, self.store.get_range(&object, 0..1)).await,
@@ -110,14 +108,14 @@ impl BlobBucket {
             Ok(_) | Err(BucketFailure::NoObject) => Ok(()),
             Err(BucketFailure::Denied(why)) => Err(self.denied(&why)),
             Err(BucketFailure::Is(BlobError::Unavailable(why))) => {
-                tracing::warn!(why, "the blobs cannot be reached now");
+                tracing::warn!(why, "the blob bucket is currently unreachable");
                 Ok(())
             }
             Err(BucketFailure::Is(error)) => Err(error),
         }
     }
 
-    /// Stores a blob, whose hash the caller has checked.
+    /// Stores a blob. The caller must have verified its hash.
     pub async fn put(&self, hash: &BlobHash, bytes: Bytes) -> Result<(), BlobError> {
         let len = bytes.len() as u64;
         let header = Bytes::copy_from_slice(&format::header(len));
@@ -125,39 +123,43 @@ impl BlobBucket {
         let put = self.sending.put(&object, PutPayload::from_iter([header, bytes]));
         match self.within(time_to_send(len), put).await {
             Ok(_) => Ok(()),
-            Err(BucketFailure::NoObject) => Err(self.error("it refused an object as not found")),
+            Err(BucketFailure::NoObject) => Err(self.error("the upload was rejected as not found")),
             Err(BucketFailure::Denied(why)) => Err(self.denied(&why)),
             Err(BucketFailure::Is(error)) => Err(error),
         }
     }
 
-    /// Fetches a blob, checked.
+    /// Downloads a blob and verifies it.
     pub async fn get(&self, hash: &BlobHash, runtime: &Handle) -> Result<Bytes, BlobError> {
         let object = self.object(hash);
         let found = match self.within(REQUEST, self.store.get(&object)).await {
             Ok(found) => found,
             Err(BucketFailure::NoObject) => {
-                return Err(BlobError::NotFound(*hash, format!("{} has no {object}", self.name)));
+                return Err(BlobError::NotFound(
+                    *hash,
+                    format!("{} has no object {object}", self.name),
+                ));
             }
             Err(BucketFailure::Denied(_)) => {
-                let why = format!("{} has no {object}, or the keys may not read it", self.name);
+                let why =
+                    format!("{} has no object {object}, or access to it is denied", self.name);
                 return Err(BlobError::NotFound(*hash, why));
             }
             Err(BucketFailure::Is(error)) => return Err(error),
         };
         let damaged = |why: &str| {
-            self.error(&format!("object {object} is damaged: {why}; upload the same bytes again"))
+            self.error(&format!("object {object} is corrupt: {why}; upload the same content again"))
         };
         let size = found.meta.size;
         let Some(len) = format::blob_len(size) else {
-            return Err(damaged(&format!("no blob's object has {size} bytes")));
+            return Err(damaged(&format!("invalid object size {size}")));
         };
         let room = self.receiving.take(len).await;
         let _room = room.map_err(|error| BlobError::TimedOut(error.to_string()))?;
         let file = match self.within(REQUEST + transfer::time_for(len), found.bytes()).await {
             Ok(file) => file,
             Err(BucketFailure::NoObject | BucketFailure::Denied(_)) => {
-                return Err(damaged("it went away"));
+                return Err(damaged("it disappeared during the download"));
             }
             Err(BucketFailure::Is(error)) => return Err(error),
         };
@@ -180,7 +182,7 @@ impl BlobBucket {
         match tokio::time::timeout_at(deadline.into(), request).await {
             Ok(done) => done.map_err(|error| self.failure(&error)),
             Err(_) => {
-                let text = format!("{}: it did not answer within {limit:?}", self.name);
+                let text = format!("{}: no response within {limit:?}", self.name);
                 Err(BucketFailure::Is(BlobError::Unavailable(text)))
             }
         }
@@ -191,19 +193,19 @@ impl BlobBucket {
         let (text, keys) = (short(&whole), &self.keys);
         BucketFailure::Is(match error {
             Error::NotFound { .. } if text.contains("NoSuchBucket") => {
-                self.error("there is no such bucket: make it, or correct blobs.s3.bucket")
+                self.error("the bucket does not exist; create it, or correct blobs.s3.bucket")
             }
             Error::NotFound { .. } => return BucketFailure::NoObject,
-            // It knows the keys, and who has them may not do this.
+            // The credentials are valid, but lack the permission.
             Error::PermissionDenied { .. } if whole.contains("AccessDenied") => {
                 return BucketFailure::Denied(text);
             }
             Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => {
-                self.error(&format!("it refuses the keys in {keys}: {text}"))
+                self.error(&format!("the credentials from {keys} were rejected: {text}"))
             }
             _ if whole.contains("ExpiredToken") => self.error(&format!(
-                "the temporary keys in {keys} have ended; those in a file that blobs.s3.keys_file \
-                 names can be replaced while nodes run: {text}"
+                "the temporary credentials from {keys} have expired; use blobs.s3.keys_file to \
+                 replace credentials without a restart: {text}"
             )),
             _ => BlobError::Unavailable(format!("{}: {text}", self.name)),
         })
@@ -212,7 +214,7 @@ impl BlobBucket {
     fn denied(&self, why: &str) -> BlobError {
         let keys = &self.keys;
         self.error(&format!(
-            "who has the keys in {keys} needs s3:GetObject and s3:PutObject for `{}/*`: {why}",
+            "the credentials from {keys} need s3:GetObject and s3:PutObject for `{}/*`: {why}",
             self.prefix
         ))
     }
@@ -222,10 +224,10 @@ impl BlobBucket {
     }
 }
 
-/// Why a request failed.
 enum BucketFailure {
     NoObject,
-    /// The keys do not allow it, or it is not there, and they do not allow to know.
+    /// The credentials lack the permission, or the object is missing and they may not list the
+    /// bucket.
     Denied(String),
     Is(BlobError),
 }
@@ -240,7 +242,8 @@ fn builder(options: &S3Options, keys: &Keys) -> AmazonS3Builder {
     let builder = AmazonS3Builder::new()
         .with_bucket_name(&options.bucket)
         .with_region(&options.region)
-        // Always there: without any the client would ask the machine's provider for some.
+        // Without explicit credentials, the client would query the cloud's instance metadata
+        // service.
         .with_credentials(keys.provider.clone())
         .with_retry(retry);
     match &options.endpoint {
@@ -249,12 +252,12 @@ fn builder(options: &S3Options, keys: &Keys) -> AmazonS3Builder {
     }
 }
 
-/// How long it may take to send so many bytes to the service, all tries together.
+/// The timeout of an upload of `len` bytes, including its retries.
 fn time_to_send(len: u64) -> Duration {
     REQUEST + Duration::from_secs(len / SLOWEST)
 }
 
-/// An error's text as one line of bounded length.
+/// Reduces an error message to one line of bounded length.
 fn short(text: &str) -> String {
     let words: Vec<&str> = text.split_whitespace().collect();
     words.join(" ").chars().take(MAX_TEXT).collect()

@@ -1,5 +1,5 @@
-//! Blobs as files: `dir/a/abcd…`, each with the header of [`format`](super::format). Writes are
-//! atomic; reads are checked.
+//! Stores each blob as a file `dir/a/abcd…` in the [`format`](super::format) of blobs. Writes are
+//! atomic, and reads are verified.
 
 use std::error::Error;
 use std::fs;
@@ -22,60 +22,53 @@ use super::format::{self, BlobFormatError, PieceCheck};
 use super::space::DiskSpace;
 use crate::id::BlobHash;
 
-/// Disk operations under way at once: enough to keep a disk busy, and few beside the runtime's
-/// 512 blocking threads. More wait.
+/// Enough to keep a disk busy, while using few of the runtime's 512 blocking threads. Further
+/// operations wait.
 const OPERATIONS: usize = 16;
 
 /// A directory of blobs.
 pub struct BlobDisk {
-    /// Syncs file and directory before a write returns.
+    /// Syncs the file and its directory before a write returns.
     durable: LocalFileSystem,
-    /// Does not: for copies that can be fetched again. A file that a power cut left incomplete is
-    /// found on read.
+    /// Does not sync, and is used for blobs that can be fetched again. A file that a power failure
+    /// left incomplete is detected when it is read.
     relaxed: LocalFileSystem,
     operations: Semaphore,
     dir: PathBuf,
-    /// How much may still be written.
     pub space: DiskSpace,
     /// Runs the tasks and the blocking work of the blob store.
     pub runtime: Handle,
 }
 
-/// A blob's file as found at start.
+/// A blob file that was found at startup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundBlob {
-    /// Which blob.
     pub hash: BlobHash,
-    /// Its length, as the file's size tells it.
+    /// Derived from the size of the file.
     pub len: u64,
-    /// When it was written.
     pub written: SystemTime,
 }
 
-/// The result of a read.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ReadBlob {
-    /// The blob, checked.
+    /// The verified blob.
     Good(Bytes),
-    /// There is no file.
     Missing,
-    /// There is a file, and it is not the blob.
+    /// The file exists, but fails verification.
     Bad(BlobFormatError),
 }
 
-/// Whether a write must be on disk to stay before it returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WriteDurability {
-    /// It must.
+    /// The write is on stable storage when it returns.
     Synced,
-    /// It may be lost by a power cut.
+    /// The write may be lost in a power failure.
     Relaxed,
 }
 
 impl BlobDisk {
-    /// Opens the directory, made when missing; removes what unfinished writes left, and lists the
-    /// blobs, the first written first.
-    /// Leaves `reserve` bytes of the disk free.
+    /// Opens or creates the directory, removes the temporary files of incomplete writes, and lists
+    /// the blobs, oldest first. `reserve` is the disk space to keep free, in bytes.
     pub async fn open(
         dir: PathBuf,
         reserve: u64,
@@ -83,7 +76,8 @@ impl BlobDisk {
     ) -> Result<(Self, Vec<FoundBlob>), BlobError> {
         let path = dir.clone();
         let (durable, relaxed) = blocking(&runtime, move || {
-            prepare(&dir).map_err(|e| BlobError::Io(format!("{}: {e}", dir.display())))?;
+            prepare(&dir)
+                .map_err(|e| BlobError::Io(format!("failed to prepare {}: {e}", dir.display())))?;
             let store = || LocalFileSystem::new_with_prefix(&dir).map_err(io_error);
             Ok((store()?.with_fsync(true), store()?))
         })
@@ -106,8 +100,8 @@ impl BlobDisk {
         Ok((disk, found))
     }
 
-    /// Writes a blob, whose hash the caller has checked, in place of what is there. On an error
-    /// nothing of it is left.
+    /// Writes a blob, replacing any existing file. The caller must have verified its hash. A failed
+    /// write leaves no partial file.
     pub async fn write(
         &self,
         hash: &BlobHash,
@@ -125,7 +119,7 @@ impl BlobDisk {
         Ok(())
     }
 
-    /// Reads a blob and checks it. `Err` when the disk fails.
+    /// Reads and verifies a blob. Only I/O failures are errors.
     pub async fn read(&self, hash: &BlobHash) -> Result<ReadBlob, BlobError> {
         let _turn = self.turn().await?;
         let file = match self.relaxed.get(&path_of(hash)).await {
@@ -134,7 +128,7 @@ impl BlobDisk {
             Err(e) => return Err(io_error(e)),
         };
         if format::blob_len(file.meta.size).is_none() {
-            let why = format!("no blob's file has {} bytes", file.meta.size);
+            let why = format!("invalid file size {}", file.meta.size);
             return Ok(ReadBlob::Bad(BlobFormatError::Corrupt(why)));
         }
         let file = file.bytes().await.map_err(io_error)?;
@@ -148,8 +142,8 @@ impl BlobDisk {
         .await
     }
 
-    /// Reads a blob piece by piece, from the disk itself, and checks it; at most `rate` bytes a
-    /// second. Nothing is kept in memory, nor in the system's cache.
+    /// Verifies a blob by reading it in chunks, at no more than `rate` bytes per second. Bypasses
+    /// the page cache, and leaves nothing in memory.
     pub async fn check(&self, hash: &BlobHash, rate: u64) -> Result<CheckedFile, BlobError> {
         let mut file = {
             let _turn = self.turn().await?;
@@ -179,7 +173,7 @@ impl BlobDisk {
         }
     }
 
-    /// Makes what is on disk stay there.
+    /// Flushes an existing blob file and its directory to stable storage.
     pub async fn sync(&self, hash: &BlobHash) -> Result<(), BlobError> {
         let _turn = self.turn().await?;
         let path = self.dir.join(path_of(hash).to_string());
@@ -190,7 +184,7 @@ impl BlobDisk {
         blocking(&self.runtime, move || sync().map_err(|e| read_error(&e))).await
     }
 
-    /// Removes a blob's file; fine if there is none.
+    /// Removes a blob's file, if it exists.
     pub async fn remove(&self, hash: &BlobHash) -> Result<(), BlobError> {
         let _turn = self.turn().await?;
         match self.relaxed.delete(&path_of(hash)).await {
@@ -204,12 +198,11 @@ impl BlobDisk {
     }
 }
 
-/// What reading a whole file found.
+/// The result of [`BlobDisk::verify`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CheckedFile {
-    /// Whether it is the blob.
     pub whole: bool,
-    /// Bytes read.
+    /// The number of bytes that were read.
     pub bytes: u64,
 }
 
@@ -219,7 +212,7 @@ impl CheckedFile {
     }
 }
 
-/// A file that is checked piece by piece.
+/// A file that is being verified in chunks.
 struct CheckedPieces {
     file: fs::File,
     check: PieceCheck,
@@ -230,16 +223,16 @@ struct CheckedPieces {
 impl CheckedPieces {
     fn open(path: &FsPath, size: usize) -> io::Result<Self> {
         let file = fs::File::open(path)?;
-        // What the system has in memory is not what is to be checked. It may not know the advice:
-        // then damage is found once the file has left the memory.
+        // Drop the cached pages, so that the disk itself is checked. If the advice is not
+        // supported, corruption is detected only after the file has left the page cache.
         let _ = fadvise(&file, 0, None, Advice::DontNeed);
         Ok(Self { file, check: PieceCheck::new(), buffer: vec![0; size], len: 0 })
     }
 
-    /// Reads the next piece; 0 at the end.
+    /// Reads the next chunk and returns its length, which is 0 at the end of the file.
     fn next(mut self) -> io::Result<(usize, Self)> {
         let len = self.file.read(&mut self.buffer)?;
-        self.check.take(self.buffer.get(..len).unwrap_or_default());
+        self.check.take(&self.buffer[..len]);
         self.len += len as u64;
         if len == 0 {
             let _ = fadvise(&self.file, 0, None, Advice::DontNeed);
@@ -248,7 +241,7 @@ impl CheckedPieces {
     }
 }
 
-/// Pieces that take an eighth of a second, within reason.
+/// The number of bytes that are read in an eighth of a second at this rate, within bounds.
 fn piece_size(rate: u64) -> usize {
     (rate / 8).clamp(4 << 10, 1 << 20) as usize
 }
@@ -283,9 +276,10 @@ fn read_error(error: &io::Error) -> BlobError {
     BlobError::Io(error.to_string())
 }
 
-/// Makes the directory and its 16 sub-directories at once and durably, so that no write has to
-/// sync more than its own sub-directory; removes the staged files of writes that did not end. Not
-/// 256 of them: making those took 0.6 s on a busy ext4, and a node has to be ready in one.
+/// Durably creates the directory and its 16 subdirectories, so that a write only has to sync its
+/// own subdirectory, and removes the temporary files of incomplete writes. Creating 256
+/// subdirectories took 0.6 s on a busy ext4, which is too slow for a node that must start within a
+/// second.
 fn prepare(dir: &FsPath) -> io::Result<()> {
     fs::create_dir_all(dir)?;
     for digit in 0..16 {

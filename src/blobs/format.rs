@@ -1,33 +1,31 @@
-//! The bytes of a blob's file: a header, then the blob. Pure.
+//! The format of a blob file: a header, followed by the blob. Pure.
 //!
-//! | offset | bytes | what |
+//! | Offset | Bytes | Content |
 //! |---|---|---|
 //! | 0 | 4 | `FSMB` |
-//! | 4 | 2 | format version, little endian |
-//! | 6 | 2 | zero |
-//! | 8 | 8 | length of the blob, little endian |
-//! | 16 | | the blob |
+//! | 4 | 2 | Format version, little endian |
+//! | 6 | 2 | Zero |
+//! | 8 | 8 | Length of the blob, little endian |
+//! | 16 | | The blob |
 
 use bytes::Bytes;
 
 use super::MAX_BLOB;
 use crate::id::BlobHash;
 
-/// Length of the header, in bytes.
 pub const HEADER: usize = 16;
-/// The format version that this build writes, and the newest it reads.
+/// The format version that this build writes, and the newest that it can read.
 pub const VERSION: u16 = 1;
 
 const MAGIC: [u8; 4] = *b"FSMB";
 
-/// Why a file is not the blob that its name says.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BlobFormatError {
-    /// Its bytes changed or are not all there: of no use to anybody.
+    /// The file is modified or truncated, and can be deleted.
     #[error("{0}")]
     Corrupt(String),
-    /// A newer build wrote it: to be left alone.
-    #[error("file format version {0} is newer than this build's {VERSION}")]
+    /// A newer build wrote the file, so it must not be deleted.
+    #[error("file format version {0} is not supported; this build reads up to version {VERSION}")]
     Newer(u16),
 }
 
@@ -40,13 +38,13 @@ pub fn header(len: u64) -> [u8; HEADER] {
     out
 }
 
-/// The length of the blob in a file of `file_len` bytes, if a blob's file can have that length.
+/// The length of the blob in a file of `file_len` bytes, or `None` if that size is invalid.
 pub fn blob_len(file_len: u64) -> Option<u64> {
     file_len.checked_sub(HEADER as u64).filter(|len| *len <= MAX_BLOB)
 }
 
-/// Takes the blob out of a whole file, after checking header, length and hash. Hashes all of it:
-/// about a millisecond per megabyte.
+/// Verifies the header, length and hash of a file, and returns the blob in it. Hashing takes about
+/// 1 ms per megabyte.
 pub fn open(hash: &BlobHash, file: &Bytes) -> Result<Bytes, BlobFormatError> {
     let mut check = PieceCheck::new();
     check.take(file);
@@ -54,7 +52,7 @@ pub fn open(hash: &BlobHash, file: &Bytes) -> Result<Bytes, BlobFormatError> {
     Ok(file.slice(HEADER..))
 }
 
-/// The same check of a file that is read in pieces.
+/// Verifies a file incrementally.
 #[derive(Default)]
 pub struct PieceCheck {
     head: Vec<u8>,
@@ -63,12 +61,10 @@ pub struct PieceCheck {
 }
 
 impl PieceCheck {
-    /// Nothing read yet.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Takes the next piece in.
     pub fn take(&mut self, piece: &[u8]) {
         let (head, body) = piece.split_at(piece.len().min(HEADER - self.head.len()));
         self.head.extend_from_slice(head);
@@ -76,24 +72,27 @@ impl PieceCheck {
         self.body += body.len() as u64;
     }
 
-    /// The file ended here.
+    /// Completes the verification at the end of the file.
     pub fn end(self, hash: &BlobHash) -> Result<(), BlobFormatError> {
         let corrupt = |why: String| Err(BlobFormatError::Corrupt(why));
         let Some(head) = self.head.first_chunk::<HEADER>() else {
-            return corrupt(format!("{} bytes are shorter than the header", self.head.len()));
+            return corrupt(format!("the header is truncated at offset {}", self.head.len()));
         };
         if head[..4] != MAGIC {
-            return corrupt("it does not begin as a blob's file does".to_owned());
+            return corrupt("invalid magic number".to_owned());
         }
         let version = u16::from_le_bytes([head[4], head[5]]);
         if version > VERSION {
             return Err(BlobFormatError::Newer(version));
         }
         if *head != header(self.body) {
-            return corrupt(format!("its header does not fit the {} bytes after it", self.body));
+            return corrupt(format!(
+                "the header does not match the content length of {}",
+                self.body
+            ));
         }
         if *self.hasher.finalize().as_bytes() != hash.0 {
-            return corrupt("its bytes do not have its hash".to_owned());
+            return corrupt("the content does not match its hash".to_owned());
         }
         Ok(())
     }

@@ -1,17 +1,16 @@
-//! An entry point for tests that feed malformed bytes to what reads blob files. Not part of the
-//! API.
+//! Entry points for fuzzing the decoder of blob files.
 
 use bytes::Bytes;
 
 use super::format;
 use crate::id::BlobHash;
 
-/// The bytes of a blob's file.
+/// Encodes a blob as a file.
 pub fn file(blob: &[u8]) -> Vec<u8> {
     [&format::header(blob.len() as u64)[..], blob].concat()
 }
 
-/// Takes the blob out of a file.
+/// Verifies a file and returns the blob in it.
 pub fn open(hash: &BlobHash, file: Vec<u8>) -> Result<Bytes, String> {
     format::open(hash, &Bytes::from(file)).map_err(|error| error.to_string())
 }

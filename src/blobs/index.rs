@@ -1,29 +1,28 @@
-//! What is on this node's disk: which blobs it has to keep, which it only caches, and which of
-//! the cached ones go first when room is needed. Pure.
+//! The index of the blobs on this node's disk: which must be retained, which are only cached, and
+//! the LRU order in which the cached ones are evicted. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use crate::id::BlobHash;
 
-/// Why a blob is here.
+/// Why a blob is on this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BlobRole {
-    /// Rendezvous hashing names this node: it is kept.
+    /// Rendezvous hashing assigns the blob to this node.
     Target,
-    /// It names others now, of which not all are known to have it: it is kept until they do.
+    /// The blob is assigned to other nodes, and is retained until all of them are known to have it.
     Surplus,
-    /// It was read here: it may go.
+    /// The blob may be evicted.
     Cached,
 }
 
-/// The blobs on this node's disk.
 #[derive(Debug)]
 pub struct BlobIndex {
     entries: BTreeMap<BlobHash, BlobEntry>,
-    /// The cached ones by when they were last used, the longest ago first.
+    /// The cached blobs by the time of their last use.
     lru: BTreeMap<u64, BlobHash>,
-    /// The surplus ones that are not known to be where they should be.
+    /// The surplus blobs that are not yet known to be on all their targets.
     surplus: BTreeSet<BlobHash>,
     clock: u64,
     kept_bytes: u64,
@@ -36,17 +35,17 @@ struct BlobEntry {
     len: u64,
     role: BlobRole,
     used: u64,
-    /// On disk to stay, as a power cut counts.
+    /// The file is on stable storage.
     synced: bool,
-    /// Another node relies on this copy, since it asked for it or sent it: it may know of members
-    /// that this node does not know yet.
+    /// Another node has sent or queried this replica and relies on it. That node may have a newer
+    /// view of the membership.
     claimed: bool,
-    /// Whether the nodes that should have it are known to have it.
+    /// All targets are known to have the blob.
     settled: bool,
 }
 
 impl BlobIndex {
-    /// Empty; cached blobs may take `cache_limit` bytes.
+    /// `cache_limit` is the maximum total size of the cached blobs, in bytes.
     pub fn new(cache_limit: u64) -> Self {
         Self {
             entries: BTreeMap::new(),
@@ -59,8 +58,8 @@ impl BlobIndex {
         }
     }
 
-    /// Takes in a blob that is on disk, as the last used one. Returns the cached blobs that must go
-    /// for it; the index does not contain them any more.
+    /// Adds a blob as the most recently used one. Returns the evicted blobs, whose files the caller
+    /// must remove.
     #[must_use]
     pub fn insert(&mut self, hash: BlobHash, len: u64, role: BlobRole) -> Vec<BlobHash> {
         let claimed = self.remove(&hash).is_some_and(|old| old.claimed);
@@ -71,7 +70,8 @@ impl BlobIndex {
         self.shed(self.cached_bytes.saturating_sub(self.cache_limit))
     }
 
-    /// Whether a blob is here to stay; another node counts on the answer until the members change.
+    /// Returns whether a blob is durable here. If so, it is pinned until the membership changes,
+    /// because the node that asked relies on the reply.
     pub fn claim(&mut self, hash: &BlobHash) -> bool {
         let Some(mut entry) = self.entries.get(hash).copied() else { return false };
         if !entry.synced {
@@ -86,8 +86,8 @@ impl BlobIndex {
         true
     }
 
-    /// The named nodes all have it: a surplus blob becomes a cached one, unless another node counts
-    /// on it. Returns the cached blobs that must go.
+    /// Records that all targets have a surplus blob, which becomes a cached one unless it is
+    /// claimed. Returns the evicted blobs.
     #[must_use]
     pub fn settle(&mut self, hash: &BlobHash) -> Vec<BlobHash> {
         if self.surplus.contains(hash)
@@ -102,24 +102,23 @@ impl BlobIndex {
         self.shed(self.cached_bytes.saturating_sub(self.cache_limit))
     }
 
-    /// It is on disk to stay now.
     pub fn synced(&mut self, hash: &BlobHash) {
         if let Some(entry) = self.entries.get_mut(hash) {
             entry.synced = true;
         }
     }
 
-    /// Whether a blob is here, and not only cached.
+    /// Whether a blob is present and cannot be evicted.
     pub fn keeps(&self, hash: &BlobHash) -> bool {
         self.entries.get(hash).is_some_and(|entry| entry.role != BlobRole::Cached)
     }
 
-    /// Whether a blob of `len` bytes that is not a target's may be cached at all.
+    /// Whether a blob of `len` bytes fits in the cache.
     pub fn may_cache(&self, len: u64) -> bool {
         len <= self.cache_limit
     }
 
-    /// Notes that a blob was used.
+    /// Marks a blob as the most recently used one.
     pub fn touch(&mut self, hash: &BlobHash) {
         let Some(entry) = self.entries.get_mut(hash) else { return };
         self.clock += 1;
@@ -130,7 +129,6 @@ impl BlobIndex {
         entry.used = self.clock;
     }
 
-    /// Forgets a blob.
     fn remove(&mut self, hash: &BlobHash) -> Option<BlobEntry> {
         let entry = self.entries.remove(hash)?;
         self.surplus.remove(hash);
@@ -144,38 +142,36 @@ impl BlobIndex {
         Some(entry)
     }
 
-    /// Forgets a blob; true if it had to be kept.
+    /// Removes a lost blob, and returns whether it had to be retained.
     pub fn lose(&mut self, hash: &BlobHash) -> bool {
         self.remove(hash).is_some_and(|entry| entry.role != BlobRole::Cached)
     }
 
-    /// The length of a blob that is here.
     pub fn len_of(&self, hash: &BlobHash) -> Option<u64> {
         self.entries.get(hash).map(|entry| entry.len)
     }
 
-    /// How many blobs there are.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// At most `most` hashes in order, after the given one.
+    /// Returns up to `max` hashes that follow `hash`, in order.
     pub fn after(&self, hash: Option<&BlobHash>, most: usize) -> Vec<BlobHash> {
         self.entries.range(beyond(hash)).take(most).map(|(hash, _)| *hash).collect()
     }
 
-    /// The same, of the surplus blobs that are not known to be where they should be.
+    /// Like [`list_after`](Self::list_after), but only for unsettled surplus blobs.
     pub fn surplus_after(&self, hash: Option<&BlobHash>, most: usize) -> Vec<BlobHash> {
         self.surplus.range(beyond(hash)).take(most).copied().collect()
     }
 
-    /// How many of those there are.
+    /// The number of unsettled surplus blobs.
     pub fn surplus(&self) -> usize {
         self.surplus.len()
     }
 
-    /// Sorts all blobs again after the members changed. Blobs that are cached already were on the
-    /// named nodes. Returns the blobs that must be made to stay.
+    /// Recomputes the roles after a membership change. A cached blob never becomes surplus, because
+    /// its targets already had it. Returns the blobs that have become targets and must be synced.
     #[must_use]
     pub fn reclassify(&mut self, is_target: impl Fn(&BlobHash) -> bool) -> Vec<BlobHash> {
         (self.kept_bytes, self.cached_bytes) = (0, 0);
@@ -197,23 +193,23 @@ impl BlobIndex {
         relaxed
     }
 
-    /// Bytes of the blobs that have to be here.
+    /// The total size of the target and surplus blobs.
     pub fn kept_bytes(&self) -> u64 {
         self.kept_bytes
     }
 
-    /// Bytes of the blobs that are only cached.
     pub fn cached_bytes(&self) -> u64 {
         self.cached_bytes
     }
 
-    /// Forgets the longest unused of the cached blobs that take so many bytes together, and gives
-    /// them.
+    /// Evicts the least recently used blobs until `bytes` are freed or the cache is empty, and
+    /// returns them.
     #[must_use]
     pub fn shed(&mut self, bytes: u64) -> Vec<BlobHash> {
         let until = self.cached_bytes.saturating_sub(bytes);
         let mut gone = Vec::new();
         while self.cached_bytes > until {
+            debug_assert!(!self.lru.is_empty(), "cached bytes are counted, but no blob is cached");
             let Some((_, hash)) = self.lru.first_key_value() else { break };
             let hash = *hash;
             self.remove(&hash);
@@ -223,6 +219,7 @@ impl BlobIndex {
     }
 
     fn put(&mut self, hash: BlobHash, entry: BlobEntry) {
+        debug_assert!(!self.entries.contains_key(&hash), "blob {hash} would be counted twice");
         match entry.role {
             BlobRole::Target => self.kept_bytes += entry.len,
             BlobRole::Surplus => {

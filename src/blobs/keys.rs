@@ -1,5 +1,6 @@
-//! What requests to a bucket are signed with: keys from the node's environment, or from a file that
-//! is read again for each request, since temporary keys end. No address is ever asked for any.
+//! The credentials that sign requests to a bucket. They come from the node's environment, or from a
+//! file that is read for every request because temporary credentials expire. They are never fetched
+//! over the network.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,19 +15,18 @@ use super::BlobError;
 use super::blocking::blocking;
 use crate::config::{S3Options, text};
 
-/// Largest file with keys, in bytes.
+/// The maximum size of the credentials file, in bytes.
 const MAX_FILE: u64 = 1 << 20;
 
-/// The keys of a bucket.
 pub struct Keys {
     pub(super) provider: AwsCredentialProvider,
-    /// Where they are from, for people.
+    /// Where the credentials come from, for error messages.
     pub(super) from: String,
 }
 
 impl Keys {
-    /// Those that the options name, else those of the environment, under the names that all tools
-    /// use.
+    /// Loads the credentials from the configured file, or else from the standard AWS environment
+    /// variables.
     pub fn find(options: &S3Options, runtime: &Handle) -> Result<Self, BlobError> {
         match &options.keys_file {
             Some(path) => Self::in_file(path, runtime.clone()),
@@ -34,7 +34,6 @@ impl Keys {
         }
     }
 
-    /// These.
     #[cfg(test)]
     pub fn of(id: &str, secret: &str) -> Self {
         let keys = |name: &str| match name {
@@ -42,14 +41,14 @@ impl Keys {
             "AWS_SECRET_ACCESS_KEY" => Some(secret.to_owned()),
             _ => None,
         };
-        Self::from(keys).expect("all are there")
+        Self::from(keys).expect("both variables are set")
     }
 
     fn from(get: impl Fn(&str) -> Option<String>) -> Result<Self, BlobError> {
         let need = |name| {
             get(name).ok_or_else(|| {
-                let why = "is not set in this node's environment: the bucket of options [blobs.s3] \
-                           needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a `keys_file`";
+                let why = "is not set in this node's environment; [blobs.s3] requires \
+                     AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a `keys_file`";
                 BlobError::Bucket(format!("{name} {why}"))
             })
         };
@@ -66,11 +65,11 @@ impl Keys {
     }
 }
 
-/// Keys in a file that other programs rewrite.
+/// A credentials file that other programs may rewrite at any time.
 #[derive(Debug)]
 struct KeyFile {
     path: PathBuf,
-    /// What it said when it was last whole: somebody may be writing it.
+    /// The last valid content, which is used while the file is only partly written.
     last: Mutex<Arc<AwsCredential>>,
     runtime: Handle,
 }
@@ -87,7 +86,9 @@ impl CredentialProvider for KeyFile {
             let path = self.path.clone();
             match blocking(&self.runtime, move || read(&path).map_err(BlobError::Bucket)).await {
                 Ok(keys) => *self.last.lock() = Arc::new(keys),
-                Err(error) => tracing::warn!(%error, "the keys before are used on"),
+                Err(error) => {
+                    tracing::warn!(%error, "failed to reload the S3 credentials; using the old ones")
+                }
             }
             Ok(self.last.lock().clone())
         })
@@ -95,15 +96,17 @@ impl CredentialProvider for KeyFile {
 }
 
 fn read(path: &Path) -> Result<AwsCredential, String> {
-    let failed = |why: &str| format!("{} (blobs.s3.keys_file): {why}", path.display());
+    let failed =
+        |why: &str| format!("failed to read {} (blobs.s3.keys_file): {why}", path.display());
     let text = text::read(path, MAX_FILE).map_err(|error| failed(&error.to_string()))?;
     parse(&text).map_err(|missing| {
-        failed(&format!("{missing} is not in it, before any section or in the section [default]"))
+        failed(&format!(
+            "{missing} is missing; set it in the [default] section, or before any section"
+        ))
     })
 }
 
-/// Reads a file as the tools of AWS keep it: `aws_access_key_id = …`. An error names what is
-/// missing.
+/// Parses a file in the format of `~/.aws/credentials`. The error is the name of a missing key.
 fn parse(text: &str) -> Result<AwsCredential, &'static str> {
     let (mut ours, mut found) = (true, [None, None, None]);
     let names = ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"];
@@ -114,7 +117,7 @@ fn parse(text: &str) -> Result<AwsCredential, &'static str> {
             let name = name.trim_start_matches("export ").trim().to_ascii_lowercase();
             let at = names.iter().position(|known| *known == name);
             if let Some(place) = at.and_then(|at| found.get_mut(at)) {
-                // Keys have no spaces: what follows one is a comment.
+                // Credentials contain no spaces, so anything after the first word is a comment.
                 let word =
                     value.split_whitespace().next().unwrap_or_default().trim_matches(['"', '\'']);
                 *place = Some(word.to_owned()).filter(|word| !word.is_empty());
@@ -138,7 +141,7 @@ mod tests {
             let Err(error) = Keys::from(|name| all(name).filter(|_| name != missing)) else {
                 panic!("{missing} is not needed");
             };
-            // What is wrong comes first, and it is not a disk.
+            // The message starts with the cause, not with the prefix of an I/O error.
             assert!(error.to_string().starts_with(missing), "{error}");
         }
     }

@@ -1,5 +1,5 @@
-//! This node's blobs: the disk and the index of what is on it, kept in step. What is damaged is
-//! taken for missing, and removed.
+//! The blobs on this node. Keeps the disk and its index consistent, and removes corrupt blobs,
+//! which then count as missing.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -19,13 +19,14 @@ use super::space::{PendingWrite, SpaceAnswer};
 use crate::config::BlobOptions;
 use crate::id::BlobHash;
 
-/// Most lost blobs remembered: those beyond are made again by the nodes that have them.
+/// The maximum number of lost blobs that are tracked. Any others are restored by the repair rounds
+/// of the nodes that have them.
 const LOST: usize = 10_000;
 
-/// What a blob is on this node, unless it was read into the cache.
+/// Returns the role of a blob on this node, unless it was stored as a cache entry.
 pub type BlobRoleOf = Arc<dyn Fn(&BlobHash) -> BlobRole + Send + Sync>;
 
-/// This node's blobs. Cheap to clone.
+/// Cheap to clone.
 #[derive(Clone)]
 pub struct LocalBlobs {
     inner: Arc<LocalBlobsInner>,
@@ -33,16 +34,16 @@ pub struct LocalBlobs {
 
 struct LocalBlobsInner {
     disk: BlobDisk,
-    /// Changes together with the disk, under the blob's lock.
+    /// Updated together with the disk, under the blob's lock.
     index: Mutex<BlobIndex>,
-    /// Blobs that should be here, and are damaged or could not be written.
+    /// Blobs that this node should store, but that are corrupt or could not be written.
     lost: Mutex<BTreeSet<BlobHash>>,
     locks: BlobLocks,
     role_of: BlobRoleOf,
 }
 
 impl LocalBlobs {
-    /// Opens the directory; what is cached beyond the limit is removed, the oldest first.
+    /// Opens the directory, and evicts the oldest cached blobs if the cache exceeds its limit.
     pub async fn open(
         dir: PathBuf,
         role_of: BlobRoleOf,
@@ -67,7 +68,8 @@ impl LocalBlobs {
         &self.inner.disk.runtime
     }
 
-    /// Reads a blob, checked; `None` when it is not here or not whole. `Err` when the disk fails.
+    /// Reads and verifies a blob. Returns `None` if it is missing or corrupt, and an error if the
+    /// disk fails.
     pub async fn read(&self, hash: &BlobHash) -> Result<Option<Bytes>, BlobError> {
         if self.inner.index.lock().len_of(hash).is_none() {
             return Ok(None);
@@ -80,8 +82,8 @@ impl LocalBlobs {
         detached(self.runtime(), async move { inner.discard(&hash).await }).await
     }
 
-    /// Reads a blob from the disk to see whether it is whole, at most `rate` bytes a second.
-    /// `None` when it is not here.
+    /// Verifies a blob on disk at no more than `rate` bytes per second. Returns `None` if it is not
+    /// in the index.
     pub async fn check(
         &self,
         hash: &BlobHash,
@@ -93,15 +95,15 @@ impl LocalBlobs {
         self.inner.disk.check(hash, rate).await.map(Some)
     }
 
-    /// Room for a blob of `len` bytes, held until it is dropped; cached blobs go for it.
-    /// [`BlobError::Full`] when the disk has none.
+    /// Reserves disk space for a blob of `len` bytes, evicting cached blobs if necessary. Fails
+    /// with [`BlobError::Full`] if that is not enough.
     pub async fn room(&self, len: u64) -> Result<PendingWrite, BlobError> {
         let inner = self.inner.clone();
         detached(self.runtime(), async move { inner.make_room(len).await }).await
     }
 
-    /// Writes a blob whose hash was checked to stay here; another node may count on it from now
-    /// on. It goes on when the future is dropped, so that disk and index agree.
+    /// Durably stores a verified blob, on which other nodes may then rely. The write continues if
+    /// the future is dropped, so that the disk and the index stay consistent.
     pub async fn keep(
         &self,
         hash: BlobHash,
@@ -116,7 +118,7 @@ impl LocalBlobs {
         detached(self.runtime(), work).await
     }
 
-    /// Writes a blob whose hash was checked to the cache, if it fits and is not here to stay.
+    /// Caches a verified blob, unless it is too large or already retained.
     pub async fn cache(&self, hash: BlobHash, bytes: Bytes) -> Result<(), BlobError> {
         if !self.inner.index.lock().may_cache(bytes.len() as u64) {
             return Ok(());
@@ -129,58 +131,55 @@ impl LocalBlobs {
         detached(self.runtime(), work).await
     }
 
-    /// The length of a blob that is here.
     pub fn len_of(&self, hash: &BlobHash) -> Option<u64> {
         self.inner.index.lock().len_of(hash)
     }
 
-    /// How many blobs are here.
     pub fn len(&self) -> usize {
         self.inner.index.lock().len()
     }
 
-    /// Those of the hashes whose blobs are not here to stay; the node that asks counts on the
-    /// others.
+    /// Returns the blobs that are not durable here, and claims the others for the node that asks.
     pub fn lacking(&self, hashes: &[BlobHash]) -> Vec<BlobHash> {
         let mut index = self.inner.index.lock();
         hashes.iter().filter(|hash| !index.claim(hash)).copied().collect()
     }
 
-    /// At most `most` hashes of blobs that are here, in order, after the given one.
+    /// See [`BlobIndex::list_after`].
     pub fn after(&self, hash: Option<&BlobHash>, most: usize) -> Vec<BlobHash> {
         self.inner.index.lock().after(hash, most)
     }
 
-    /// The same, of the blobs that are here until their nodes are known to have them.
+    /// See [`BlobIndex::list_surplus_after`].
     pub fn surplus_after(&self, hash: Option<&BlobHash>, most: usize) -> Vec<BlobHash> {
         self.inner.index.lock().surplus_after(hash, most)
     }
 
-    /// How many of those there are.
+    /// The number of unsettled surplus blobs.
     pub fn surplus(&self) -> usize {
         self.inner.index.lock().surplus()
     }
 
-    /// The named nodes have it: it is only cached here from now on.
+    /// Records that all targets have a surplus blob, which may then be evicted.
     pub async fn settle(&self, hash: &BlobHash) {
         let gone = self.inner.index.lock().settle(hash);
         self.inner.evict(gone).await;
     }
 
-    /// Sorts kept and cached blobs again, to be called when the members changed.
+    /// Recomputes the roles of all blobs after a membership change.
     pub async fn members_changed(&self, is_target: impl Fn(&BlobHash) -> bool) {
         let relaxed = self.inner.index.lock().reclassify(is_target);
         for hash in relaxed {
             let _guard = self.inner.locks.lock(hash).await;
             match self.inner.disk.sync(&hash).await {
                 Ok(()) => self.inner.index.lock().synced(&hash),
-                Err(error) => tracing::warn!(blob = %hash, %error, "a blob may not stay on disk"),
+                Err(error) => tracing::warn!(blob = %hash, %error, "failed to sync a blob to disk"),
             }
         }
         self.inner.report();
     }
 
-    /// Notes that a blob should be here and is not.
+    /// Records that a blob should be on this node but is not.
     pub fn lost(&self, hash: BlobHash) {
         let mut lost = self.inner.lost.lock();
         if lost.len() < LOST {
@@ -188,17 +187,15 @@ impl LocalBlobs {
         }
     }
 
-    /// The blobs that should be here and are not.
     pub fn all_lost(&self) -> Vec<BlobHash> {
         self.inner.lost.lock().iter().copied().collect()
     }
 
-    /// Whether a blob should be here and is not.
     pub fn is_lost(&self, hash: &BlobHash) -> bool {
         self.inner.lost.lock().contains(hash)
     }
 
-    /// It was found that it need not be here, or that it is.
+    /// Records that a blob is present again, or no longer needed.
     pub fn not_lost(&self, hash: &BlobHash) {
         self.inner.lost.lock().remove(hash);
     }
@@ -234,7 +231,7 @@ impl LocalBlobsInner {
         Ok(())
     }
 
-    /// Removes cached blobs where the disk has no room for `len` bytes else.
+    /// Reserves space for `len` bytes, evicting cached blobs only if that frees enough.
     async fn make_room(&self, len: u64) -> Result<PendingWrite, BlobError> {
         let (lacks, why) = match self.disk.space.take(len).await? {
             SpaceAnswer::Yes(writing) => return Ok(writing),
@@ -253,13 +250,13 @@ impl LocalBlobsInner {
         Err(BlobError::Full(why))
     }
 
-    /// Looks again at a blob that could not be read; removes it if that is still so. A write may
-    /// have healed it in between: then its bytes are given.
+    /// Reads an unreadable blob again under its lock, and discards it if it is still invalid.
+    /// Returns the blob if a concurrent write has restored it.
     async fn discard(&self, hash: &BlobHash) -> Result<Option<Bytes>, BlobError> {
         let _guard = self.locks.lock(*hash).await;
         let why = match self.disk.read(hash).await? {
             ReadBlob::Good(bytes) => return Ok(Some(bytes)),
-            ReadBlob::Missing => "its file is gone".to_owned(),
+            ReadBlob::Missing => "the file is missing".to_owned(),
             ReadBlob::Bad(why) => {
                 if matches!(why, BlobFormatError::Corrupt(_)) {
                     self.disk.remove(hash).await?;
@@ -268,7 +265,7 @@ impl LocalBlobsInner {
                 why.to_string()
             }
         };
-        tracing::warn!(blob = %hash, why, "a blob on disk cannot be used; taken for missing");
+        tracing::warn!(blob = %hash, why, "a blob on disk is unusable; treating it as missing");
         if self.index.lock().lose(hash) {
             let mut lost = self.lost.lock();
             if lost.len() < LOST {
@@ -279,7 +276,7 @@ impl LocalBlobsInner {
         Ok(None)
     }
 
-    /// Removes the files of blobs that left the index, unless they came back.
+    /// Removes the files of evicted blobs, unless they have been stored again in the meantime.
     async fn evict(&self, gone: Vec<BlobHash>) {
         for hash in gone {
             let _guard = self.locks.lock(hash).await;
@@ -288,7 +285,9 @@ impl LocalBlobsInner {
             }
             match self.disk.remove(&hash).await {
                 Ok(()) => ::metrics::counter!(metrics::EVICTED).increment(1),
-                Err(error) => tracing::warn!(blob = %hash, %error, "a cached blob stays on disk"),
+                Err(error) => {
+                    tracing::warn!(blob = %hash, %error, "failed to remove an evicted blob")
+                }
             }
         }
         self.report();
@@ -302,13 +301,14 @@ impl LocalBlobsInner {
     }
 }
 
-/// Runs to its end even if the caller gives up: dropped half-way, disk and index would differ.
+/// Runs `work` to completion even if the caller is cancelled, which could otherwise leave the disk
+/// and the index inconsistent.
 async fn detached<T: Send + 'static>(
     runtime: &Handle,
     work: impl Future<Output = Result<T, BlobError>> + Send + 'static,
 ) -> Result<T, BlobError> {
     match runtime.spawn(work).await {
         Ok(done) => done,
-        Err(e) => Err(BlobError::Io(format!("the work on it was abandoned: {e}"))),
+        Err(e) => Err(BlobError::Io(format!("a disk task failed: {e}"))),
     }
 }

@@ -1,4 +1,4 @@
-//! One lock per blob, made when needed and gone when nobody holds or awaits it.
+//! One async mutex per blob, created on demand and removed when it has no holder and no waiter.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::id::BlobHash;
 
 type BlobLockTable = Arc<Mutex<HashMap<BlobHash, Arc<tokio::sync::Mutex<()>>>>>;
 
-/// The locks. Cheap to clone.
+/// Cheap to clone.
 #[derive(Clone, Default)]
 pub struct BlobLocks {
     table: BlobLockTable,
@@ -18,13 +18,13 @@ pub struct BlobLocks {
 
 /// Holds one blob's lock until dropped.
 pub struct BlobGuard {
-    // Dropped in this order: the place looks whether anybody else is left.
+    // The order matters: the mutex must be released before the reference counts its users.
     _held: OwnedMutexGuard<()>,
     _place: BlobLockPlace,
 }
 
 impl BlobLocks {
-    /// Waits for the blob's lock. Dropping the future gives up the wait.
+    /// Cancellation-safe.
     pub async fn lock(&self, hash: BlobHash) -> BlobGuard {
         let lock = self.table.lock().entry(hash).or_default().clone();
         let place = BlobLockPlace { table: self.table.clone(), hash, lock };
@@ -33,7 +33,7 @@ impl BlobLocks {
     }
 }
 
-/// Somebody who holds or awaits a lock.
+/// The reference of a holder or waiter to a lock. The last one removes the lock from the table.
 struct BlobLockPlace {
     table: BlobLockTable,
     hash: BlobHash,
@@ -43,7 +43,8 @@ struct BlobLockPlace {
 impl Drop for BlobLockPlace {
     fn drop(&mut self) {
         let mut table = self.table.lock();
-        // The table's reference and this one: places are made and dropped under the table's lock.
+        // Only the table and `self` are left. References are created and dropped under the table's
+        // lock, so the count cannot change.
         if Arc::strong_count(&self.lock) == 2 {
             table.remove(&self.hash);
         }

@@ -1,4 +1,4 @@
-//! This node among the members: who keeps what.
+//! Replica placement under this node's current view of the membership.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,29 +7,26 @@ use super::index::BlobRole;
 use super::rendezvous;
 use crate::id::{BlobHash, NodeId};
 
-/// The members of the cluster that are to keep blobs, as the node knows them now: without those
-/// that leave. It may change at any time.
+/// Returns the members that should store blobs, excluding those that are leaving. The result may
+/// change at any time.
 pub type BlobNodes = Arc<dyn Fn() -> Vec<NodeId> + Send + Sync>;
 
-/// Who keeps what. Cheap to clone.
+/// Cheap to clone.
 #[derive(Clone)]
 pub struct BlobMembers {
-    /// This node.
     pub me: NodeId,
-    /// Copies of a blob.
     pub copies: usize,
     nodes: BlobNodes,
     leaving: Arc<AtomicBool>,
 }
 
 impl BlobMembers {
-    /// This node among `nodes`, each blob in so many copies.
     pub fn new(me: NodeId, copies: usize, nodes: BlobNodes) -> Self {
         Self { me, copies, nodes, leaving: Arc::default() }
     }
 
-    /// The members. This node is among them unless it leaves, whatever the list says: a list that
-    /// is not complete yet can then make this node keep more than it has to, never less.
+    /// The sorted members. This node is always included unless it is leaving, so that an incomplete
+    /// list can only make it retain more blobs than necessary, never fewer.
     pub fn all(&self) -> Vec<NodeId> {
         let mut nodes = (self.nodes)();
         nodes.retain(|node| *node != self.me);
@@ -40,23 +37,23 @@ impl BlobMembers {
         nodes
     }
 
-    /// Whether this node leaves: then it is named for no blob.
+    /// A leaving node is not a target of any blob.
     pub fn set_leaving(&self, leaving: bool) {
         self.leaving.store(leaving, Ordering::SeqCst);
     }
 
-    /// The nodes that keep a blob, the most fitting first.
+    /// The nodes that should store a blob, in rendezvous order.
     pub fn targets(&self, hash: &BlobHash) -> Vec<NodeId> {
         rendezvous::targets(hash, &self.all(), self.copies)
     }
 
-    /// What a blob is on this node that was not read into the cache.
+    /// The role of a blob on this node, unless it was stored as a cache entry.
     pub fn role(&self, hash: &BlobHash) -> BlobRole {
         if self.targets(hash).contains(&self.me) { BlobRole::Target } else { BlobRole::Surplus }
     }
 
-    /// The other nodes that may have a blob: its targets first, then the rest, then those that are
-    /// no members any more, or not yet, but connected.
+    /// The peers that may have a blob: first its targets, then the other members, and then
+    /// connected nodes that are not members.
     pub fn sources(&self, hash: &BlobHash, connected: &[NodeId]) -> Vec<NodeId> {
         let mut ranked = rendezvous::ranked(hash, &self.all());
         let others = connected.iter().filter(|node| !ranked.contains(node));

@@ -1,24 +1,30 @@
-//! The blob store: bytes named by their hash, kept on the nodes that rendezvous hashing names, or
-//! in a bucket.
+//! The blob store: content-addressed storage, either replicated across the nodes or in an S3
+//! bucket.
 //!
-//! A put succeeds when a majority of a blob's targets have it durably; the other copies are made
-//! in the background, or by repair when their node comes back. A get reads the local copy, or
-//! fetches one from the targets or, failing those, from anybody, and keeps it: for good where this
-//! node is a target, else in a bounded cache. Whatever comes from a disk, a peer or a bucket is
-//! checked against the hash first; what fails the check is taken for missing, and replaced by
-//! another copy. All blobs are read in the background to find damage that nobody has met yet.
+//! Rendezvous hashing assigns each blob to a set of nodes, its *targets*. A put succeeds when a
+//! majority of the targets have stored the blob durably. The remaining replicas are created in the
+//! background, or by repair when their node returns. A get reads the local disk first, then tries
+//! the targets, and then every other node. A target stores the blob that it fetched permanently;
+//! any other node puts it in a bounded LRU cache.
 //!
-//! When the members change, each node sorts its blobs again. A blob that others should have is kept
-//! until they do; then it is only cached.
+//! Blobs are immutable and named by their hash, so replicas cannot conflict and a read needs no
+//! quorum. Everything that comes from a disk, a peer or a bucket is verified against the hash. A
+//! corrupt blob is treated as missing and restored from another replica. A background scrub detects
+//! corruption in blobs that are not being read.
 //!
-//! | file | what |
+//! When the membership changes, each node reclassifies its blobs. A blob for which the node is no
+//! longer a target is *surplus*: it is retained until all of its targets have it, and then becomes
+//! a cache entry.
+//!
+//! | File | Responsibility |
 //! |---|---|
-//! | `store`, `plan` | puts and gets over the nodes' disks |
-//! | `bucket`, `keys`, `shared` | puts and gets over a bucket |
-//! | `local`: `disk`, `format`, `space`, `index`, `locks` | this node's disk |
-//! | `transfer`, `serve`, `remote` | blobs between nodes |
-//! | `actor`: `repair`, `round`; `members`, `rendezvous` | repair, and who keeps what |
-//! | `scrub` | looking for damage |
+//! | `store`, `plan` | Puts and gets on the disks of the nodes |
+//! | `bucket`, `credentials`, `bucket_store` | Puts and gets on a bucket |
+//! | `local`, `disk`, `format`, `space`, `index`, `locks` | This node's disk |
+//! | `transfer`, `serve`, `remote` | Transfers between nodes |
+//! | `members`, `rendezvous` | Replica placement |
+//! | `actor`, `repair`, `round` | Anti-entropy repair |
+//! | `scrub` | Detection of corruption |
 
 mod actor;
 mod blocking;
@@ -61,6 +67,7 @@ pub use round::MissingCopies;
 use crate::config::BlobOptions;
 use crate::id::{BlobHash, NodeId};
 use crate::net::{Net, ServiceId};
+use crate::plural::counted;
 use bucket::BlobBucket;
 use keys::Keys;
 use members::BlobMembers;
@@ -69,78 +76,62 @@ use serve::BlobServer;
 use shared::BucketStore;
 use store::BlobStore;
 
-/// Why a blob could not be stored or read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BlobError {
-    /// Nobody has it.
-    #[error("blob {0} is on none of the nodes that can be reached: {1}")]
+    #[error("blob {0} was not found on any reachable node: {1}")]
     NotFound(BlobHash, String),
-    /// Too few copies could be made.
-    #[error("only {have} of the {need} copies needed could be stored: {why}")]
+    #[error("failed to replicate the blob (stored: {have}, required: {need}): {why}")]
     TooFewCopies {
-        /// Copies made durable.
         have: usize,
-        /// Copies needed.
         need: usize,
-        /// The errors of the others.
+        /// The errors of the replicas that were not stored.
         why: String,
     },
-    /// Larger than [`MAX_BLOB`].
-    #[error("{0} bytes are more than a blob may have ({MAX_BLOB})")]
+    #[error("the blob has {0} bytes, which exceeds the limit of {MAX_BLOB} bytes")]
     TooBig(u64),
-    /// The disk, or the disks of too many nodes, are full.
-    #[error("the blob store is full: {0}; free some of the disk, or add nodes or larger disks")]
+    /// The local disk is full, or the disks of too many targets are.
+    #[error("the blob store is full: {0}; free some disk space, or add nodes or larger disks")]
     Full(String),
-    /// Too many nodes lack blobs of this one, so that it must not leave.
-    #[error("{blobs} blobs are not on all nodes that should have them: {why}")]
-    NotElsewhere {
-        /// How many.
-        blobs: usize,
-        /// What is known of the reasons.
-        why: String,
-    },
-    /// The bucket's service cannot be reached, or has a problem of its own.
+    /// This node cannot leave yet, because other nodes lack some of its blobs.
+    #[error("failed to replicate {} to all target nodes: {why}", counted(.blobs, "blob"))]
+    NotElsewhere { blobs: usize, why: String },
+    /// The S3 service is unreachable or has an internal error.
     #[error("{0}")]
     Unavailable(String),
-    /// The bucket refuses, or what it takes to use it is missing.
+    /// The bucket rejected a request, or its configuration or credentials are invalid.
     #[error("{0}")]
     Bucket(String),
-    /// The disk refused.
-    #[error("the blob store's disk refused: {0}")]
+    #[error("blob store I/O error: {0}")]
     Io(String),
-    /// The deadline passed.
-    #[error("the blob could not be moved in time: {0}")]
+    #[error("the blob operation timed out: {0}")]
     TimedOut(String),
 }
 
-/// Largest blob, in bytes.
+/// The maximum size of a blob, in bytes.
 pub const MAX_BLOB: u64 = 256 << 20;
 
-/// What the blob store of a node is started with.
+/// The arguments of [`Blobs::start`].
 pub struct BlobSetup {
-    /// This node.
     pub me: NodeId,
-    /// Where its blobs are; made when missing.
+    /// Created if it does not exist.
     pub dir: PathBuf,
-    /// Copies and cache.
     pub options: BlobOptions,
-    /// The connections, not opened yet.
+    /// Must not be accepting connections yet.
     pub net: Net,
-    /// The members of the cluster that keep blobs; looked at all the time.
+    /// Returns the members that store blobs; polled continually.
     pub nodes: BlobNodes,
 }
 
-/// Time between two looks whether the other nodes have the blobs of one that leaves.
+/// How often a leaving node checks whether the other nodes have its blobs.
 const LEAVE_LOOK: Duration = Duration::from_millis(100);
 
-/// Handle of the component. Cheap to clone.
+/// The handle of the blob store. Cheap to clone.
 #[derive(Clone)]
 pub struct Blobs {
     place: BlobPlace,
     scrub: ScrubHandle,
 }
 
-/// Where blobs are kept.
 #[derive(Clone)]
 enum BlobPlace {
     Nodes(Arc<BlobStore>, BlobServer),
@@ -148,9 +139,11 @@ enum BlobPlace {
 }
 
 impl Blobs {
-    /// Opens the directory, lists what is in it, serves it to the other nodes, and begins to
-    /// repair; or opens the bucket, with the directory as its cache. [`BlobError::Io`] when the
-    /// directory cannot be used, [`BlobError::Bucket`] when the bucket cannot.
+    /// Indexes the directory, serves its blobs to other nodes and starts repair. If a bucket is
+    /// configured, opens the bucket instead and uses the directory as its cache.
+    ///
+    /// Fails with [`BlobError::Io`] if the directory is unusable, and with [`BlobError::Bucket`] if
+    /// the bucket is.
     pub async fn start(setup: BlobSetup) -> Result<Self, BlobError> {
         let BlobSetup { me, dir, options, net, nodes } = setup;
         let runtime = net.runtime().clone();
@@ -178,8 +171,8 @@ impl Blobs {
         Ok(Self { place: BlobPlace::Nodes(store, server), scrub })
     }
 
-    /// Stores bytes, at most [`MAX_BLOB`]; returns when a majority of their target copies is
-    /// durable, and goes on with the rest. It goes on, too, when the future is dropped.
+    /// Stores a blob of at most [`MAX_BLOB`] bytes, and returns when a majority of its replicas are
+    /// durable. Replication continues in the background, even if the future is dropped.
     pub async fn put(&self, bytes: Bytes, deadline: Instant) -> Result<BlobHash, BlobError> {
         match &self.place {
             BlobPlace::Nodes(store, _) => store.put(bytes, deadline).await,
@@ -187,7 +180,7 @@ impl Blobs {
         }
     }
 
-    /// Reads a blob from here or from where it is kept; verified by its hash.
+    /// Reads a blob from the local disk, a peer or the bucket, and verifies its hash.
     pub async fn get(&self, hash: BlobHash, deadline: Instant) -> Result<Bytes, BlobError> {
         match &self.place {
             BlobPlace::Nodes(store, _) => store.get(hash, deadline).await,
@@ -195,7 +188,7 @@ impl Blobs {
         }
     }
 
-    /// The nodes that should keep it; none if a bucket does.
+    /// The nodes that should store a blob; empty if blobs are stored in a bucket.
     pub fn targets(&self, hash: &BlobHash) -> Vec<NodeId> {
         match &self.place {
             BlobPlace::Nodes(store, _) => store.members.targets(hash),
@@ -203,17 +196,19 @@ impl Blobs {
         }
     }
 
-    /// Asks the nodes that should have the blobs of this one whether they do.
+    /// Queries the targets of all local blobs, and counts the blobs that lack a replica.
     pub async fn under_replicated(&self, deadline: Instant) -> Result<MissingCopies, BlobError> {
         let BlobPlace::Nodes(store, _) = &self.place else { return Ok(MissingCopies::default()) };
         let asking = tokio::time::timeout_at(deadline.into(), store.rounds.wanting());
-        asking.await.map_err(|_| BlobError::TimedOut("the nodes did not answer in time".to_owned()))
+        asking.await.map_err(|_| BlobError::TimedOut("other nodes did not respond".to_owned()))
     }
 
-    /// Gives all blobs of this node to others, to be called before it leaves the cluster, when
-    /// [`BlobSetup::nodes`] names it no more. When it returns, the others have all, durably, and
-    /// this node takes none from them any more. [`BlobError::NotElsewhere`] at the deadline: the
-    /// node must not be removed then; [`stay`](Self::stay), or try again.
+    /// Hands this node's blobs over to the other nodes. Call it before the node leaves the cluster,
+    /// once [`BlobSetup::nodes`] no longer includes it. On success, every blob is durable on its
+    /// targets, and this node accepts no more blobs from peers.
+    ///
+    /// Fails with [`BlobError::UnderReplicated`] at the deadline. The node must not be removed in
+    /// that case: retry, or call [`cancel_leave`](Self::cancel_leave).
     pub async fn leave(&self, deadline: Instant) -> Result<(), BlobError> {
         let BlobPlace::Nodes(store, server) = &self.place else { return Ok(()) };
         store.members.set_leaving(true);
@@ -224,12 +219,12 @@ impl Blobs {
             wanting = self.under_replicated(deadline).await?;
             if store.members.all() == [store.members.me] {
                 wanting.blobs = store.local.len();
-                wanting.why = vec!["there is no other node to keep blobs".to_owned()];
+                wanting.why = vec!["there is no other node that can store blobs".to_owned()];
             }
             if wanting.blobs == 0 && closed {
                 return Ok(());
             }
-            // What came while the others were asked is looked for once more.
+            // Stop accepting blobs, then check once more for any that arrived during the query.
             server.set_closed(wanting.blobs == 0);
             closed = wanting.blobs == 0 && server.is_idle() && store.is_idle();
             if !closed {
@@ -238,13 +233,13 @@ impl Blobs {
         }
         server.set_closed(false);
         let why = match wanting.why.is_empty() {
-            true => "the copies could not be made in time".to_owned(),
+            true => "replication did not complete before the deadline".to_owned(),
             false => wanting.why.join("; "),
         };
         Err(BlobError::NotElsewhere { blobs: wanting.blobs, why })
     }
 
-    /// Takes back [`leave`](Self::leave).
+    /// Reverts [`leave`](Self::leave).
     pub fn stay(&self) {
         if let BlobPlace::Nodes(store, server) = &self.place {
             store.members.set_leaving(false);
@@ -253,8 +248,8 @@ impl Blobs {
         }
     }
 
-    /// Ends repair; transfers under way are left to the end of the connections. Bounded by
-    /// `grace`.
+    /// Stops scrubbing and repair, waiting at most `grace`. Transfers in flight end when their
+    /// connections close.
     pub async fn stop(&self, grace: Duration) {
         self.scrub.stop();
         if let BlobPlace::Nodes(store, _) = &self.place {

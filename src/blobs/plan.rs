@@ -1,20 +1,19 @@
-//! When a put has succeeded or failed, and whom a get asks next. Pure.
+//! The quorum logic of a put, and the order in which a get tries its sources. Pure.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use super::BlobError;
 use crate::id::{BlobHash, NodeId};
 
-/// Why a copy was not made.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CopyRefusal {
-    /// For people; it names the node.
+    /// Includes the id of the node.
     pub why: String,
-    /// Whether the node's disk is full.
     pub full: bool,
 }
 
-/// A put under way: one copy to each target, done when a majority of them is durable.
+/// A put in progress. It writes one replica to each target, and succeeds when a majority of them
+/// are durable.
 #[derive(Debug)]
 pub struct PutPlan {
     need: usize,
@@ -25,20 +24,19 @@ pub struct PutPlan {
 }
 
 impl PutPlan {
-    /// Copies to these targets, of which there is at least one.
     pub fn new(targets: &[NodeId]) -> Self {
+        debug_assert!(!targets.is_empty(), "every blob has at least one target");
         let waiting: BTreeSet<NodeId> = targets.iter().copied().collect();
         Self { need: waiting.len() / 2 + 1, have: 0, waiting, failures: Vec::new(), told: false }
     }
 
-    /// Whether any copy was made.
     pub fn is_somewhere(&self) -> bool {
         self.have > 0
     }
 
-    /// A target's copy is durable, or failed. Returns the
-    /// put's result the moment it is known; a failed one waits for all targets, so that the error
-    /// counts right.
+    /// Records the result of one target. Returns the result of the put exactly once, as soon as it
+    /// is known. A failure is reported only after all targets have responded, so that its counts
+    /// are final.
     pub fn answered(
         &mut self,
         node: NodeId,
@@ -61,7 +59,7 @@ impl PutPlan {
         let why: Vec<&str> = self.failures.iter().map(|copy| &*copy.why).collect();
         let why = why.join("; ");
         let full = self.failures.iter().filter(|copy| copy.full).count();
-        // With room it would have succeeded: to try again helps nobody.
+        // The put would have succeeded if the full disks had had space, so a retry is pointless.
         if self.have + full >= self.need {
             return Some(Err(BlobError::Full(why)));
         }
@@ -69,22 +67,21 @@ impl PutPlan {
     }
 }
 
-/// A get under way: one node after another.
+/// A get in progress, which tries one node at a time.
 #[derive(Debug)]
 pub struct GetPlan {
     hash: BlobHash,
     sources: VecDeque<NodeId>,
     asking: Option<NodeId>,
     failures: Vec<String>,
-    /// Those that said they do not have it.
+    /// The nodes that replied that they do not have the blob.
     without: Vec<NodeId>,
-    /// Some place could not say whether it has it.
+    /// Some source failed, and may have the blob.
     unsure: bool,
     repeated: bool,
 }
 
 impl GetPlan {
-    /// Asks these nodes in this order.
     pub fn new(hash: BlobHash, sources: Vec<NodeId>) -> Self {
         Self {
             hash,
@@ -97,9 +94,8 @@ impl GetPlan {
         }
     }
 
-    /// The node to ask now; `None` when there is none left. Those that do not have it are asked a
-    /// second time: while the others were asked, a copy may have moved from one of them to one
-    /// asked before.
+    /// The next node to try. Nodes that lack the blob are tried a second time, because a replica
+    /// may have moved from a node that was tried later to one that was tried earlier.
     pub fn next(&mut self) -> Option<NodeId> {
         if self.sources.is_empty() && !self.repeated && self.without.len() > 1 {
             self.repeated = true;
@@ -109,14 +105,14 @@ impl GetPlan {
         self.asking
     }
 
-    /// A place was no use, for this reason, which names it.
+    /// Records that a source failed. The reason must name the source.
     pub fn failed(&mut self, why: String) {
         self.asking = None;
         self.unsure = true;
         self.failures.push(why);
     }
 
-    /// The node that was asked does not have it.
+    /// Records that the current node does not have the blob.
     pub fn lacks(&mut self, why: String) {
         self.without.extend(self.asking.take());
         if !self.failures.contains(&why) {
@@ -124,12 +120,12 @@ impl GetPlan {
         }
     }
 
-    /// Whether all nodes were asked, and none has it.
+    /// Whether every source has confirmed that it does not have the blob.
     pub fn is_nowhere(&self) -> bool {
         self.sources.is_empty() && !self.unsure
     }
 
-    /// Nobody is left to ask.
+    /// The error when all sources have been tried.
     pub fn not_found(self) -> BlobError {
         let why = match self.failures.is_empty() {
             true => "there is no other node".to_owned(),
@@ -138,14 +134,14 @@ impl GetPlan {
         BlobError::NotFound(self.hash, why)
     }
 
-    /// The deadline passed before anybody had sent it.
+    /// The error when the deadline has passed.
     pub fn timed_out(mut self) -> BlobError {
         if let Some(node) = self.asking {
-            self.failures.push(format!("{node} did not answer in time"));
+            self.failures.push(format!("{node} did not respond"));
         }
         if !self.sources.is_empty() {
             let left: Vec<String> = self.sources.iter().map(NodeId::to_string).collect();
-            self.failures.push(format!("not asked yet: {}", left.join(", ")));
+            self.failures.push(format!("not tried: {}", left.join(", ")));
         }
         BlobError::TimedOut(format!("{}: {}", self.hash, self.failures.join("; ")))
     }
@@ -207,12 +203,12 @@ mod tests {
         assert_eq!(plan.next(), Some(NODES[0]));
         plan.failed("n1 is down".to_owned());
         assert_eq!(plan.next(), Some(NODES[1]));
-        plan.lacks("n2: does not have it".to_owned());
+        plan.lacks("n2: blob not found".to_owned());
         assert_eq!(plan.next(), Some(NODES[2]));
         plan.failed("n3 is down".to_owned());
         assert_eq!(plan.next(), None);
         assert!(!plan.is_nowhere());
-        let why = "n1 is down; n2: does not have it; n3 is down".to_owned();
+        let why = "n1 is down; n2: blob not found; n3 is down".to_owned();
         assert_eq!(plan.not_found(), BlobError::NotFound(hash, why));
         let why = "there is no other node".to_owned();
         assert_eq!(GetPlan::new(hash, vec![]).not_found(), BlobError::NotFound(hash, why));
@@ -224,12 +220,12 @@ mod tests {
         let mut asked = Vec::new();
         while let Some(node) = plan.next() {
             asked.push(node);
-            plan.lacks(format!("{node}: does not have it"));
+            plan.lacks(format!("{node}: blob not found"));
         }
         assert_eq!(asked, [NODES, NODES].concat());
         assert!(plan.is_nowhere());
         let text = plan.not_found().to_string();
-        assert_eq!(text.matches("n2: does not have it").count(), 1, "{text}");
+        assert_eq!(text.matches("n2: blob not found").count(), 1, "{text}");
     }
 
     #[test]
@@ -254,7 +250,7 @@ mod tests {
         plan.next();
         plan.failed("n1 is down".to_owned());
         plan.next();
-        let text = format!("{hash}: n1 is down; n2 did not answer in time; not asked yet: n3");
+        let text = format!("{hash}: n1 is down; n2 did not respond; not tried: n3");
         assert_eq!(plan.timed_out(), BlobError::TimedOut(text));
     }
 }

@@ -1,4 +1,5 @@
-//! What the blob store asks of other nodes: over [`Net`], or over an in-process fabric in tests.
+//! The blob store's interface to other nodes, implemented by [`Net`] and by an in-process fabric in
+//! tests.
 
 use std::io;
 use std::sync::Arc;
@@ -15,17 +16,15 @@ use crate::net::{BulkSender, BulkStream, Net, PeerTable, ServiceId};
 use crate::wire::blobs::{BlobBulk, HaveBlobs, LackingBlobs};
 use crate::wire::decode;
 
-/// Bytes both ways. Dropping it ends it.
+/// A bidirectional stream, which is closed when it is dropped.
 pub struct RemoteStream {
-    /// To the other node.
     pub send: Box<dyn BlobSink>,
-    /// From the other node.
     pub recv: Box<dyn AsyncRead + Send + Unpin>,
 }
 
 /// The sending half of a stream.
 pub trait BlobSink: AsyncWrite + Send + Unpin {
-    /// Writes bytes that it may keep instead of copying them.
+    /// Writes bytes, without copying them if the transport allows it.
     fn write_shared(&mut self, bytes: Bytes) -> BoxFuture<'_, io::Result<()>> {
         Box::pin(async move { self.write_all(&bytes).await })
     }
@@ -43,7 +42,6 @@ impl From<BulkStream> for RemoteStream {
     }
 }
 
-/// The other nodes.
 pub trait RemoteBlobs: Send + Sync + 'static {
     /// Opens a bulk stream that begins with `request`.
     fn open(
@@ -53,7 +51,7 @@ pub trait RemoteBlobs: Send + Sync + 'static {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<RemoteStream, TransferError>>;
 
-    /// Asks which of these blobs a node lacks.
+    /// Returns those of `hashes` that a node does not have.
     fn lacking(
         &self,
         of: NodeId,
@@ -61,7 +59,7 @@ pub trait RemoteBlobs: Send + Sync + 'static {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Vec<BlobHash>, TransferError>>;
 
-    /// The other nodes and which of them are connected; changes at each connect and disconnect.
+    /// The connection status of all peers, updated at every connect and disconnect.
     fn peers(&self) -> watch::Receiver<Arc<PeerTable>>;
 }
 
@@ -88,7 +86,7 @@ impl RemoteBlobs for Net {
             let question = HaveBlobs(hashes);
             let reply =
                 self.request(of, ServiceId::Blobs, &question, Bytes::new(), deadline).await?;
-            let LackingBlobs(hashes) = decode("answer to Have", &reply.head)?;
+            let LackingBlobs(hashes) = decode("reply to a blob query", &reply.head)?;
             Ok(hashes)
         })
     }

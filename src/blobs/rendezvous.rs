@@ -1,21 +1,20 @@
-//! Which nodes keep a blob, by rendezvous hashing.
+//! Assigns blobs to nodes by rendezvous (highest random weight) hashing.
 
 use crate::id::{BlobHash, NodeId};
 use crate::rendezvous;
 
-/// All `nodes`, the most fitting for this blob first; without repetitions.
+/// The distinct `nodes`, in descending order of their weight for this blob.
 pub fn ranked(hash: &BlobHash, nodes: &[NodeId]) -> Vec<NodeId> {
     rendezvous::ranked(nodes.iter().copied(), |node| weight(hash, node))
 }
 
-/// The first `copies` of [`ranked`] (at least one), or all when there are fewer.
+/// The first `copies` nodes of [`ranked`], but at least one.
 pub fn targets(hash: &BlobHash, nodes: &[NodeId], copies: usize) -> Vec<NodeId> {
     let mut ranked = ranked(hash, nodes);
     ranked.truncate(copies.max(1));
     ranked
 }
 
-/// How fitting a node is for a blob.
 pub fn weight(hash: &BlobHash, node: NodeId) -> u64 {
     rendezvous::weight(&hash.0, node)
 }

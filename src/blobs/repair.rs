@@ -1,69 +1,56 @@
-//! When this node looks through its blobs for those that another node should have and lacks. Pure.
+//! Schedules anti-entropy repair, one task at a time. Pure.
 //!
-//! One job at a time. A peer's round is due when it connects, when the members change, again a while
-//! after a copy to it, or a round, failed, and every [`PERIOD`], for what no event told. Settling, which turns surplus blobs into cached
-//! ones, is due when there are any.
+//! A round with a peer is due when the peer connects, when the membership changes, some time after
+//! a put or a round failed on that peer, and every [`ROUND_INTERVAL`] in case no event reported a
+//! missing replica. Settling, which turns surplus blobs into cached ones, is due whenever there are
+//! any.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use crate::id::NodeId;
 
-/// Wait before a peer that stays connected is tried again after a failure; doubled with each
-/// further one.
+/// The delay before a failed task is retried. It doubles with each consecutive failure.
 pub const RETRY: Duration = Duration::from_secs(5);
-/// Most doublings of [`RETRY`].
 const DOUBLINGS: u32 = 4;
 
-/// Time from one complete round to the next with the same peer: a question for every thousand
-/// blobs. It finds, for example, a blob that was stored by a node which knew of a new member later
-/// than others.
+/// The interval between rounds with the same peer, each of which costs one query per thousand
+/// blobs. A periodic round finds, for example, a blob that was stored by a node with an outdated
+/// view of the membership.
 pub const PERIOD: Duration = Duration::from_secs(60);
 
-/// What is done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RepairJob {
-    /// What this peer should have and lacks is sent to it.
+    /// Sends a peer the blobs that it should have but lacks.
     Round(NodeId),
-    /// What this node need not keep is sent to those that should, and then no longer kept.
+    /// Sends surplus blobs to their targets, and then stops retaining them.
     Settle,
 }
 
-/// What happened.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RepairEvent {
-    /// These peers are connected now, each by this link.
+    /// The peers that are now connected, each with the id of its connection.
     Connected(BTreeMap<NodeId, u64>),
-    /// A copy that should have been made on this peer was not.
+    /// A put failed to store a replica on this peer.
     Missed(NodeId),
-    /// A job ended; `complete` if nothing is left of it to do.
     Ended {
-        /// Which.
         job: RepairJob,
-        /// Whether all was done.
+        /// False if the task must be retried.
         complete: bool,
     },
-    /// The actor looked at the members and at the blobs.
-    Looked {
-        /// The members are others than before.
-        changed: bool,
-        /// There are blobs to settle.
-        surplus: bool,
-    },
-    /// The time asked for by [`RepairEffect::Wake`] has come.
+    /// The actor polled the membership and the local blobs.
+    Looked { changed: bool, surplus: bool },
+    /// The timer of [`RepairEffect::Wake`] has fired.
     Woken,
 }
 
-/// What to do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RepairEffect {
-    /// Begin a job.
     Begin(RepairJob),
-    /// Come back with [`RepairEvent::Woken`] at this time; an earlier request is void.
+    /// Deliver [`RepairEvent::Woken`] at this time. Replaces any earlier timer.
     Wake(Instant),
 }
 
-/// Who is connected, and what is due.
 #[derive(Debug, Default)]
 pub struct RepairPlan {
     links: BTreeMap<NodeId, u64>,
@@ -73,12 +60,12 @@ pub struct RepairPlan {
 }
 
 impl RepairPlan {
-    /// Takes an event in.
     pub fn on(&mut self, now: Instant, event: RepairEvent) -> Vec<RepairEffect> {
         match event {
             RepairEvent::Connected(links) => self.connected(now, links),
             RepairEvent::Missed(peer) => self.retry(now, RepairJob::Round(peer)),
             RepairEvent::Ended { job, complete } => {
+                debug_assert_eq!(self.running, Some(job), "only the running task can finish");
                 self.running = None;
                 if complete {
                     self.failures.remove(&job);
@@ -107,7 +94,7 @@ impl RepairPlan {
             if self.links.get(peer) != Some(link) {
                 self.due.insert(RepairJob::Round(*peer), now);
                 self.failures.remove(&RepairJob::Round(*peer));
-                // What waited for this peer need not wait longer.
+                // Settling may have been waiting for this peer.
                 if let Some(at) = self.due.get_mut(&RepairJob::Settle) {
                     *at = now;
                 }
@@ -126,7 +113,8 @@ impl RepairPlan {
         }
     }
 
-    /// A peer that is not connected is due when it comes back, anyway.
+    /// Schedules a retry with exponential backoff. A disconnected peer needs none, because it gets
+    /// a round when it reconnects.
     fn retry(&mut self, now: Instant, job: RepairJob) {
         if !matches!(job, RepairJob::Round(peer) if !self.links.contains_key(&peer)) {
             let failures = self.failures.get(&job).copied().unwrap_or_default();

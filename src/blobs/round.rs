@@ -1,4 +1,4 @@
-//! What repair does: what this node has and another should have and lacks, is sent to it.
+//! The repair tasks, which send local blobs to the targets that lack them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,40 +14,35 @@ use super::transfer_error::TransferError;
 use crate::id::{BlobHash, NodeId};
 use crate::wire::blobs::MAX_HAVE;
 
-/// Bytes sent per second by repair: a tenth of what a stream can carry, so that calls do not
-/// notice it.
+/// The throughput of repair in bytes per second: a tenth of what a stream can carry, so that calls
+/// are not slowed down.
 const RATE: u64 = 64 << 20;
-/// Longest wait for the answer of which blobs a peer lacks.
 const QUESTION: Duration = Duration::from_secs(5);
-/// Copies that a peer may refuse before it is left alone for a while: it may take smaller ones.
+/// A task skips a peer after it has rejected this many blobs. One rejection is not enough, because
+/// the peer may still accept smaller blobs.
 const REFUSALS: usize = 3;
 
-/// What repair works on. Cheap to clone.
+/// Performs repair tasks. Cheap to clone.
 #[derive(Clone)]
 pub struct RepairRounds {
-    /// This node's blobs.
     pub local: LocalBlobs,
-    /// Who keeps what.
     pub members: BlobMembers,
-    /// The other nodes.
     pub remote: Arc<dyn RemoteBlobs>,
 }
 
-/// Blobs of which a named node has no copy, as far as is known.
+/// The local blobs that are not known to be on all their targets.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MissingCopies {
-    /// How many.
     pub blobs: usize,
-    /// Why it is not known of some: the nodes that did not answer.
+    /// The errors of the nodes that could not be queried.
     pub why: Vec<String>,
 }
 
-/// Peers that could not be asked, or that refused too often, and why.
+/// The strikes and the last error of each peer that has failed during one task.
 #[derive(Default)]
 struct BadPeers(BTreeMap<NodeId, (usize, String)>);
 
 impl BadPeers {
-    /// Whether a peer is to be left alone.
     fn has(&self, peer: NodeId) -> bool {
         self.0.get(&peer).is_some_and(|(strikes, _)| *strikes >= REFUSALS)
     }
@@ -55,7 +50,7 @@ impl BadPeers {
     fn note(&mut self, peer: NodeId, error: &TransferError) {
         let (strikes, why) = self.0.entry(peer).or_default();
         *strikes += match error {
-            // A file that cannot be read here is not a fault of the peer's.
+            // A local read error is not the peer's fault.
             TransferError::Here(_) => 0,
             TransferError::Refused(_) | TransferError::Full(_) => 1,
             _ => REFUSALS,
@@ -70,7 +65,7 @@ impl BadPeers {
 }
 
 impl RepairRounds {
-    /// Gives a peer all that it should have and lacks. `Err` when it could not take all.
+    /// Sends a peer every local blob that it should have but lacks. Fails if any could not be sent.
     pub async fn round(&self, peer: NodeId) -> Result<(), Vec<String>> {
         let mut bad = BadPeers::default();
         let mut page = self.local.after(None, MAX_HAVE);
@@ -86,8 +81,8 @@ impl RepairRounds {
         bad.into_result()
     }
 
-    /// Gives the surplus blobs to the nodes that should have them and lack them; those which all
-    /// of them have are only cached from then on. `Err` when some are left.
+    /// Sends the surplus blobs to the targets that lack them. A blob that is then on all its
+    /// targets becomes a cache entry. Fails if any could not be sent.
     pub async fn settle(&self) -> Result<(), Vec<String>> {
         let mut bad = BadPeers::default();
         let mut page = self.local.surplus_after(None, MAX_HAVE);
@@ -100,7 +95,7 @@ impl RepairRounds {
                 }
             }
             for hash in page.iter().filter(|hash| !left.contains_key(hash)) {
-                // Else other members are to have it by now.
+                // If the membership has changed in the meantime, the blob has other targets.
                 if self.members.targets(hash) == self.targets(hash, &nodes) {
                     self.local.settle(hash).await;
                 }
@@ -110,7 +105,7 @@ impl RepairRounds {
         bad.into_result()
     }
 
-    /// Asks the named nodes for all blobs that are here, and counts those that one of them lacks.
+    /// Queries the targets of all local blobs, and counts the blobs that some target lacks.
     pub async fn wanting(&self) -> MissingCopies {
         let mut bad = BadPeers::default();
         let mut blobs = 0;
@@ -133,7 +128,7 @@ impl RepairRounds {
         rendezvous::targets(hash, nodes, self.members.copies)
     }
 
-    /// The other nodes that should have these blobs, with those that each should have.
+    /// Groups blobs by their targets, excluding this node.
     fn by_target(&self, page: &[BlobHash], nodes: &[NodeId]) -> BTreeMap<NodeId, Vec<BlobHash>> {
         let mut by_target: BTreeMap<NodeId, Vec<BlobHash>> = BTreeMap::new();
         for hash in page {
@@ -144,7 +139,7 @@ impl RepairRounds {
         by_target
     }
 
-    /// Gives a peer those of the blobs that it lacks. Returns those that it may still lack.
+    /// Sends a peer those of the blobs that it lacks. Returns the blobs that it may still lack.
     async fn supply(
         &self,
         peer: NodeId,
@@ -152,7 +147,8 @@ impl RepairRounds {
         bad: &mut BadPeers,
     ) -> Vec<BlobHash> {
         let mut lacking = self.lacking(peer, hashes, bad).await;
-        // Other nodes that have the same blobs begin elsewhere, so that few are sent twice.
+        // Each node that has these blobs sends them in a different order, so that few are sent
+        // twice.
         lacking.sort_by_cached_key(|hash| rendezvous::weight(hash, self.members.me));
         let mut left = Vec::new();
         for hash in lacking {
@@ -167,26 +163,25 @@ impl RepairRounds {
     }
 
     async fn give(&self, peer: NodeId, hash: BlobHash) -> Result<(), TransferError> {
-        // The other holders make their rounds at the same time: asked again, it may have it by
-        // now.
+        // Other nodes repair the same peer concurrently, so it may have the blob by now.
         if self.ask(peer, vec![hash]).await?.is_empty() {
             return Ok(());
         }
         let bytes = match self.local.read(&hash).await? {
             Some(bytes) => bytes,
-            // It is not here any more: nothing to settle, nothing to give.
+            // The blob has disappeared from this node, so there is nothing to send.
             None => return Ok(()),
         };
         let len = bytes.len() as u64;
         let deadline = Instant::now() + transfer::REPLY_WAIT + transfer::time_for(len);
         transfer::offer(&*self.remote, peer, hash, &bytes, deadline).await?;
         ::metrics::counter!(metrics::REPAIRED).increment(1);
-        tracing::info!(blob = %hash, to = %peer, len, "a missing copy was made");
+        tracing::info!(blob = %hash, to = %peer, len, "created a missing blob replica");
         tokio::time::sleep(Duration::from_micros(len.saturating_mul(1_000_000) / RATE)).await;
         Ok(())
     }
 
-    /// Those of the hashes that the peer lacks, or all when it does not say.
+    /// Returns the blobs that the peer lacks, or all of them if the query fails.
     async fn lacking(
         &self,
         peer: NodeId,

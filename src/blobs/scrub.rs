@@ -1,8 +1,8 @@
-//! Finds damage that nobody has read yet, and heals it: reads all blobs from the disk, at a bounded
-//! rate, again and again, and fetches what is damaged or lost from another copy.
+//! Background scrubbing: periodically verifies every blob on disk at a bounded rate, and restores
+//! corrupt or lost blobs from another replica.
 //!
-//! Supervised by [`crate::actor::keep`], which starts it again when it fails; the reading task is
-//! aborted with the actor.
+//! [`crate::actor::keep`] restarts the actor when it fails. The scrub task is aborted with the
+//! actor.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,24 +17,22 @@ use crate::actor::Supervised;
 use crate::config::BlobOptions;
 use crate::id::BlobHash;
 
-/// Longest wait from the start to the first reading: nodes that are started often are to get to it.
+/// The first scrub starts no later than this, so that nodes that restart often are scrubbed too.
 const FIRST: Duration = Duration::from_secs(60);
-/// How often it is tried to get a lost blob back.
+/// The interval between attempts to restore lost blobs.
 const HEAL: Duration = Duration::from_secs(5);
-/// How long fetching one may take.
 const FETCH: Duration = Duration::from_secs(60);
-/// Hashes taken from the index at once.
+/// The number of hashes that are read from the index at a time.
 const PAGE: usize = 256;
-/// Blobs that the disk may fail to give and to take in one reading: with more it is no use to fetch
-/// them from others again and again.
+/// After this many unreadable blobs could not be restored either, a scrub assumes that the disk is
+/// broken and stops fetching replacements for unreadable blobs.
 const DISK_FAILURES: usize = 8;
 
-/// Handle of the scrubbing actor. Cheap to clone.
+/// The handle of the scrub actor. Cheap to clone.
 #[derive(Clone)]
 pub struct ScrubHandle(Supervised);
 
 impl ScrubHandle {
-    /// Starts it.
     pub async fn start(
         source: Arc<dyn BlobSource>,
         options: &BlobOptions,
@@ -43,11 +41,11 @@ impl ScrubHandle {
         let make = move || ScrubActor { source: source.clone(), rate, period };
         match crate::actor::keep(make).await {
             Ok(kept) => Ok(Self(kept)),
-            Err(e) => Err(BlobError::Io(format!("the scrubbing actor did not start: {e}"))),
+            Err(e) => Err(BlobError::Io(format!("failed to start the scrub actor: {e}"))),
         }
     }
 
-    /// Stops it, soon.
+    /// Requests a stop without waiting for it.
     pub fn stop(&self) {
         self.0.stop();
     }
@@ -60,10 +58,10 @@ struct ScrubActor {
     period: Duration,
 }
 
-/// The reading task ended, which it never should.
+/// The scrub task terminated unexpectedly.
 struct ScrubEnded(String);
 
-/// Ends the reading task when the actor ends, however that happens.
+/// Aborts the scrub task when the actor terminates for any reason.
 struct ScrubTask(AbortHandle);
 
 impl Drop for ScrubTask {
@@ -118,12 +116,13 @@ impl ScrubActor {
             ::metrics::counter!(metrics::SCRUBS).increment(1);
             if blobs > 0 {
                 let seconds = now.elapsed().as_secs();
-                tracing::info!(blobs, bytes, bad, seconds, "all blobs here were read and checked");
+                tracing::info!(blobs, bytes, bad, seconds, "completed a scrub of all local blobs");
             }
         }
     }
 
-    /// Reads all blobs once. Returns how many, their bytes, and how many of them were no use.
+    /// Verifies all blobs once. Returns the number of blobs, their total size, and the number that
+    /// were corrupt or unreadable.
     async fn read_all(&self) -> (u64, u64, u64) {
         let local = self.source.local();
         let (mut blobs, mut bytes, mut bad, mut failures) = (0, 0, 0, 0);
@@ -147,7 +146,7 @@ impl ScrubActor {
                     }
                     Err(error) => {
                         bad += 1;
-                        tracing::warn!(blob = %hash, %error, "a blob could not be read to check it");
+                        tracing::warn!(blob = %hash, %error, "failed to read a blob for scrubbing");
                         if failures < DISK_FAILURES && !self.heal(hash).await {
                             failures += 1;
                         }
@@ -160,15 +159,15 @@ impl ScrubActor {
         (blobs, bytes, bad)
     }
 
-    /// Looks again at a file that was not the blob: a write may have replaced it. Else it is
-    /// removed, and the blob fetched.
+    /// Reads a blob that failed verification again, because a concurrent write may have replaced
+    /// it. If it is still corrupt, removes and restores it.
     async fn replace(&self, hash: BlobHash) {
         match self.source.local().read(&hash).await {
             Ok(Some(_)) => {}
             Ok(None) if self.source.local().is_lost(&hash) => drop(self.heal(hash).await),
             Ok(None) => {}
             Err(error) => {
-                tracing::warn!(blob = %hash, %error, "a damaged blob could not be removed")
+                tracing::warn!(blob = %hash, %error, "failed to remove a corrupt blob")
             }
         }
     }
@@ -179,17 +178,17 @@ impl ScrubActor {
         }
     }
 
-    /// Fetches a blob from another copy, and keeps it. False when that failed.
+    /// Restores a blob from another replica if it is needed here. Returns false on failure.
     async fn heal(&self, hash: BlobHash) -> bool {
         match self.source.heal(hash, Instant::now() + FETCH).await {
             Ok(true) => {
                 ::metrics::counter!(metrics::HEALED).increment(1);
-                tracing::info!(blob = %hash, "a damaged or lost blob was replaced");
+                tracing::info!(blob = %hash, "restored a corrupt or lost blob");
                 true
             }
             Ok(false) => true,
             Err(error) => {
-                tracing::debug!(blob = %hash, %error, "a damaged or lost blob is not replaced yet");
+                tracing::debug!(blob = %hash, %error, "failed to restore a corrupt or lost blob");
                 false
             }
         }

@@ -1,4 +1,5 @@
-//! What this node does for others: sends blobs, keeps blobs, says which it lacks.
+//! Serves the requests of peers: to fetch a blob, to store a blob, and to list the blobs that this
+//! node lacks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -19,11 +20,11 @@ use crate::net::{BulkStream, Inbound, Peer, Replier};
 use crate::wire::blobs::{BlobBulk, BulkReply, HaveBlobs, LackingBlobs, MAX_HAVE};
 use crate::wire::{MalformedMessage, decode};
 
-/// Transfers that peers may have under way or waiting here; the streams of more are closed. Their
-/// bytes are bounded by the budgets.
+/// Admission control for transfers that peers start, whether running or waiting; further streams
+/// are closed. The transfer budgets limit their memory.
 const ADMITTED: usize = 256;
 
-/// The serving side. Cheap to clone.
+/// Cheap to clone.
 #[derive(Clone)]
 pub struct BlobServer {
     inner: Arc<BlobServerInner>,
@@ -32,18 +33,19 @@ pub struct BlobServer {
 struct BlobServerInner {
     local: LocalBlobs,
     closed: AtomicBool,
-    /// Blobs that are being taken.
+    /// The number of blobs that are being received.
     taking: AtomicUsize,
     admitted: Arc<Semaphore>,
-    /// Apart, so that nodes which fetch from each other cannot wait in a ring.
+    /// The two directions have separate budgets, so that nodes that fetch from each other cannot
+    /// deadlock.
     sending: TransferBudget,
     keeping: TransferBudget,
     patience: Duration,
 }
 
 impl BlobServer {
-    /// Serves what is in `local`. A peer that neither sends nor takes anything is given up after
-    /// `patience`.
+    /// Serves the blobs in `local`. A transfer is aborted after `timeout`, plus an allowance for
+    /// the size of the blob.
     pub fn new(local: LocalBlobs, patience: Duration) -> Self {
         let admitted = Arc::new(Semaphore::new(ADMITTED));
         let (sending, keeping) = (TransferBudget::new(), TransferBudget::new());
@@ -52,17 +54,18 @@ impl BlobServer {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Whether it takes no more blobs: this node leaves the cluster, and its blobs are elsewhere.
+    /// A closed server rejects new blobs. It is closed when this node is leaving the cluster and
+    /// has handed over its blobs.
     pub fn set_closed(&self, closed: bool) {
         self.inner.closed.store(closed, Ordering::SeqCst);
     }
 
-    /// Whether no blob is being taken.
+    /// Whether no blob is being received.
     pub fn is_idle(&self) -> bool {
         self.inner.taking.load(Ordering::SeqCst) == 0
     }
 
-    /// Takes a bulk stream that a peer opened, and serves it in the background.
+    /// Serves a bulk stream from a peer in the background.
     pub fn accept(
         &self,
         from: NodeId,
@@ -73,11 +76,12 @@ impl BlobServer {
         if let BlobBulk::Store(_, len) = request
             && len > MAX_BLOB
         {
-            let why = format!("it announces {len} bytes, more than a blob may have ({MAX_BLOB})");
+            let why =
+                format!("the announced size of {len} bytes exceeds the limit of {MAX_BLOB} bytes");
             return Err(MalformedMessage { what: "blob stream", why });
         }
         let Ok(admitted) = self.inner.admitted.clone().try_acquire_owned() else {
-            tracing::warn!(%from, "too many blob transfers; one more is turned away");
+            tracing::warn!(%from, "rejected a blob transfer: too many are in flight");
             return Ok(());
         };
         let inner = self.inner.clone();
@@ -89,17 +93,17 @@ impl BlobServer {
             };
             if let Err(error) = done {
                 let why = error.told(from);
-                tracing::warn!(%from, what, ?request, why, "a blob transfer for a peer failed");
+                tracing::warn!(%from, what, ?request, why, "failed to serve a blob transfer");
             }
         });
         Ok(())
     }
 
-    /// Answers a [`HaveBlobs`].
+    /// Replies to a [`HaveBlobs`] query.
     pub fn lacking(&self, head: &[u8]) -> Result<LackingBlobs, MalformedMessage> {
         let HaveBlobs(hashes) = decode("blob request", head)?;
         if hashes.len() > MAX_HAVE {
-            let why = format!("{} hashes are more than {MAX_HAVE}", hashes.len());
+            let why = format!("{} hashes exceed the limit of {MAX_HAVE}", hashes.len());
             return Err(MalformedMessage { what: "blob request", why });
         }
         Ok(LackingBlobs(self.inner.local.lacking(&hashes)))
@@ -110,7 +114,7 @@ impl BlobServerInner {
     async fn send(&self, hash: BlobHash, mut stream: RemoteStream) -> Result<(), TransferError> {
         let Some(len) = self.local.len_of(&hash) else {
             let reply = send_reply(&mut stream.send, &BulkReply::NotFound);
-            return within(self.until(0), "it did not read the answer", reply).await;
+            return within(self.until(0), "sending the reply", reply).await;
         };
         let work = async {
             let _room = self.sending.take(len).await?;
@@ -128,7 +132,7 @@ impl BlobServerInner {
                 Err(e) => send_reply(&mut stream.send, &BulkReply::refused(e.to_string())).await,
             }
         };
-        within(self.until(len), "it did not read the blob in time", work).await
+        within(self.until(len), "sending the blob", work).await
     }
 
     async fn keep(
@@ -146,17 +150,18 @@ impl BlobServerInner {
             let room = self.local.room(len).await?;
             send_reply(&mut stream.send, &BulkReply::Go).await?;
             let bytes = transfer::receive_blob(&mut stream.recv, hash, len).await?;
-            // Whatever this node thinks of the members: its answer counts as a durable copy.
+            // Store the blob even if this node does not consider itself a target: the sender counts
+            // the reply as a durable replica.
             Ok(self.local.keep(hash, bytes, room).await?)
         };
-        let done = within(self.until(len), "its bytes did not come", work).await;
+        let done = within(self.until(len), "receiving the blob", work).await;
         let reply = match &done {
             Ok(()) => BulkReply::Stored,
             Err(TransferError::Here(BlobError::Full(why))) => BulkReply::full(why),
             Err(error) => BulkReply::refused(error.to_string()),
         };
         let reply = send_reply(&mut stream.send, &reply);
-        let told = within(self.until(0), "it did not read the answer", reply).await;
+        let told = within(self.until(0), "sending the reply", reply).await;
         done.and(told)
     }
 
@@ -165,7 +170,7 @@ impl BlobServerInner {
     }
 }
 
-/// A blob that is being taken.
+/// Counts a blob as being received until it is dropped.
 struct IncomingBlob<'a>(&'a AtomicUsize);
 
 impl<'a> IncomingBlob<'a> {

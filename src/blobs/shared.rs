@@ -1,5 +1,5 @@
-//! Puts and gets over a bucket that all nodes share, with this node's disk as a cache. The bucket
-//! keeps the copies, so that nothing is repaired between nodes.
+//! Puts and gets on a bucket that all nodes share, with the local disk as a cache. The bucket
+//! provides durability, so there is no repair between nodes.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,11 +19,10 @@ use super::{BlobError, metrics};
 use crate::config::BlobOptions;
 use crate::id::BlobHash;
 
-/// The blob store of one node over a bucket.
 pub struct BucketStore {
     local: LocalBlobs,
     bucket: BlobBucket,
-    /// One fetch at a time for a blob: those who wait find it here.
+    /// Coalesces concurrent fetches of a blob: the waiters then find it in the cache.
     flights: BlobLocks,
     fetches: Semaphore,
     puts: Arc<Semaphore>,
@@ -55,7 +54,7 @@ impl BucketStore {
         let (turn, hash) =
             store::begin_put(&self.puts, &bytes, deadline, self.local.runtime()).await?;
         let shared = self.clone();
-        // On its own, so that it goes on if the caller gives up.
+        // A separate task, so that the put continues if the caller is cancelled.
         let work = self.local.runtime().spawn(async move {
             let _turn = turn;
             shared.bucket.put(&hash, bytes.clone()).await?;
@@ -64,8 +63,10 @@ impl BucketStore {
         });
         let result = match tokio::time::timeout_at(deadline.into(), work).await {
             Ok(Ok(stored)) => stored,
-            Ok(Err(_)) => Err(BlobError::Io("the put was abandoned: see the node's log".into())),
-            Err(_) => Err(BlobError::TimedOut("the bucket did not take it in time".to_owned())),
+            Ok(Err(_)) => Err(BlobError::Io("the write task failed; see the node's log".into())),
+            Err(_) => {
+                Err(BlobError::TimedOut("the upload to the bucket did not complete".to_owned()))
+            }
         };
         store::count_put(&result);
         result.map(|()| hash)
@@ -73,7 +74,9 @@ impl BucketStore {
 
     /// Reads a blob from the cache or the bucket; see [`Blobs::get`](super::Blobs::get).
     pub async fn get(&self, hash: BlobHash, deadline: Instant) -> Result<Bytes, BlobError> {
-        let late = || BlobError::TimedOut(format!("{hash}: the bucket did not send it in time"));
+        let late = || {
+            BlobError::TimedOut(format!("{hash}: the download from the bucket did not complete"))
+        };
         let found = tokio::time::timeout_at(deadline.into(), self.look(hash)).await;
         let (from, result) = match found.unwrap_or_else(|_| Err(late())) {
             Ok((from, bytes)) => (from, Ok(bytes)),
@@ -91,19 +94,19 @@ impl BucketStore {
         if let Some(bytes) = self.read_here(&hash).await {
             return Ok((metrics::FROM_HERE, bytes));
         }
-        let stopping = |_| BlobError::TimedOut("the node stops".to_owned());
+        let stopping = |_| BlobError::TimedOut("the node is shutting down".to_owned());
         let _turn = self.fetches.acquire().await.map_err(stopping)?;
         let bytes = self.bucket.get(&hash, self.local.runtime()).await?;
         self.cache(hash, bytes.clone()).await;
         Ok((metrics::FROM_BUCKET, bytes))
     }
 
-    /// The bucket has what the cache's disk cannot give.
+    /// Treats a disk error as a cache miss, because the bucket has the blob.
     async fn read_here(&self, hash: &BlobHash) -> Option<Bytes> {
         match self.local.read(hash).await {
             Ok(found) => found,
             Err(error) => {
-                tracing::warn!(blob = %hash, %error, "a cached blob could not be read");
+                tracing::warn!(blob = %hash, %error, "failed to read a cached blob");
                 None
             }
         }
@@ -111,7 +114,7 @@ impl BucketStore {
 
     async fn cache(&self, hash: BlobHash, bytes: Bytes) {
         if let Err(error) = self.local.cache(hash, bytes).await {
-            tracing::warn!(blob = %hash, %error, "a blob could not be cached");
+            tracing::warn!(blob = %hash, %error, "failed to cache a blob");
         }
     }
 }
@@ -121,7 +124,7 @@ impl BlobSource for BucketStore {
         &self.local
     }
 
-    /// What is only cached is fetched when it is read.
+    /// There is nothing to restore: a cached blob is downloaded again when it is read.
     fn heal(&self, hash: BlobHash, _deadline: Instant) -> BoxFuture<'_, Result<bool, BlobError>> {
         self.local.not_lost(&hash);
         Box::pin(std::future::ready(Ok(false)))

@@ -1,5 +1,5 @@
-//! How much the blob store may still write: what the disk has free, less a reserve for everything
-//! else that is on it, less the writes under way.
+//! Disk space accounting. The blob store may use the free space of its disk, minus a reserve for
+//! other data and minus the writes in flight.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,10 +10,11 @@ use tokio::runtime::Handle;
 use super::BlobError;
 use super::blocking::blocking;
 
-/// Bytes that a file takes beside its own: header, directory entry, rounding to blocks.
+/// The space that a file needs in addition to its blob: the header, the directory entry and
+/// rounding to blocks.
 const OVERHEAD: u64 = 8 << 10;
 
-/// The space on one disk. Cheap to clone.
+/// Cheap to clone.
 #[derive(Clone)]
 pub struct DiskSpace {
     dir: PathBuf,
@@ -22,15 +23,13 @@ pub struct DiskSpace {
     runtime: Handle,
 }
 
-/// What came of asking for space.
 pub enum SpaceAnswer {
-    /// There is room; it is returned when dropped, after the write.
     Yes(PendingWrite),
-    /// So many bytes are missing, and why.
+    /// The shortfall in bytes, and a message that explains it.
     Lacks(u64, String),
 }
 
-/// Bytes about to be written.
+/// Disk space for a write in flight, which is released when this is dropped.
 pub struct PendingWrite {
     bytes: u64,
     of: Arc<AtomicU64>,
@@ -43,38 +42,39 @@ impl Drop for PendingWrite {
 }
 
 impl DiskSpace {
-    /// Of the disk that has this directory.
+    /// Accounts for the file system that contains `dir`.
     pub fn new(dir: PathBuf, reserve: u64, runtime: Handle) -> Self {
         Self { dir, reserve, writing: Arc::default(), runtime }
     }
 
-    /// Asks for room for a blob of `len` bytes.
+    /// Tries to reserve space for a blob of `len` bytes.
     pub async fn take(&self, len: u64) -> Result<SpaceAnswer, BlobError> {
         let dir = self.dir.clone();
         let stat = move || {
-            rustix::fs::statvfs(&dir).map_err(|e| BlobError::Io(format!("{}: {e}", dir.display())))
+            rustix::fs::statvfs(&dir)
+                .map_err(|e| BlobError::Io(format!("statvfs of {} failed: {e}", dir.display())))
         };
         let bytes = len.saturating_add(OVERHEAD);
         let before = self.writing.fetch_add(bytes, Ordering::SeqCst);
         let writing = PendingWrite { bytes, of: self.writing.clone() };
         let disk = blocking(&self.runtime, stat).await?;
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-        let lacking = lacking(free, self.reserve, before, bytes);
-        if lacking == 0 {
+        let missing = lacking(free, self.reserve, before, bytes);
+        if missing == 0 {
             return Ok(SpaceAnswer::Yes(writing));
         }
         let why = format!(
-            "{} MiB of the disk with {} are free, and {} are held back for the node itself (option \
+            "the disk of {} has {} MiB free, and {} MiB are reserved for the node itself (setting \
              blobs.reserve_bytes)",
-            free >> 20,
             self.dir.display(),
+            free >> 20,
             self.reserve >> 20,
         );
-        Ok(SpaceAnswer::Lacks(lacking, why))
+        Ok(SpaceAnswer::Lacks(missing, why))
     }
 }
 
-/// Bytes that are missing for a write of `bytes` beside others of `before`.
+/// The number of bytes by which a write exceeds the available space.
 fn lacking(free: u64, reserve: u64, before: u64, bytes: u64) -> u64 {
     reserve.saturating_add(before).saturating_add(bytes).saturating_sub(free)
 }
@@ -95,7 +95,9 @@ mod tests {
     async fn what_is_being_written_counts_until_it_is_written() {
         let dir = tempfile::tempdir().unwrap();
         let space = DiskSpace::new(dir.path().to_owned(), 0, Handle::current());
-        let Ok(SpaceAnswer::Yes(writing)) = space.take(1000).await else { panic!("no room") };
+        let Ok(SpaceAnswer::Yes(writing)) = space.take(1000).await else {
+            panic!("the disk is full")
+        };
         assert_eq!(space.writing.load(Ordering::SeqCst), 1000 + OVERHEAD);
         drop(writing);
         assert!(matches!(space.take(u64::MAX).await, Ok(SpaceAnswer::Lacks(..))));

@@ -1,4 +1,5 @@
-//! Puts and gets on the nodes' own disks: performs what [`plan`](super::plan) decides.
+//! Puts and gets on the disks of the nodes. Performs the I/O for the decisions of
+//! [`plan`](super::plan).
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -26,29 +27,27 @@ use super::{BlobError, MAX_BLOB, metrics};
 use crate::config::BlobOptions;
 use crate::id::{BlobHash, NodeId};
 
-/// Puts under way at once; more wait. Each holds its bytes until its last copy is made.
+/// Further puts wait. Each put holds its bytes in memory until its last replica is stored.
 pub const PUTS: usize = 64;
-/// Gets from elsewhere under way at once; more wait.
+/// Further fetches wait.
 pub const FETCHES: usize = 64;
 
-/// Where blobs on this node's disk come from.
+/// The backend from which the scrubber restores local blobs.
 pub trait BlobSource: Send + Sync + 'static {
-    /// This node's disk.
     fn local(&self) -> &LocalBlobs;
 
-    /// Replaces a blob that this node should keep, and that is damaged or missing; false when it
-    /// need not be replaced.
+    /// Restores a corrupt or missing blob that this node should store. Returns false if there was
+    /// no need to.
     fn heal(&self, hash: BlobHash, deadline: Instant) -> BoxFuture<'_, Result<bool, BlobError>>;
 }
 
-/// The blob store of one node.
 pub struct BlobStore {
     pub(super) members: BlobMembers,
     pub(super) local: LocalBlobs,
     pub(super) repairs: RepairHandle,
     pub(super) rounds: RepairRounds,
     remote: Arc<dyn RemoteBlobs>,
-    /// One fetch at a time for a blob: those who wait find it here.
+    /// Coalesces concurrent fetches of a blob: the waiters then find it on the local disk.
     flights: BlobLocks,
     fetches: Semaphore,
     receiving: TransferBudget,
@@ -93,7 +92,7 @@ impl BlobStore {
         let mut targets = self.members.targets(&hash);
         let result = loop {
             let result = self.put_on(hash, bytes.clone(), &targets, deadline, turn.clone()).await;
-            // A target that leaves refuses: who took its place is asked instead.
+            // A leaving target rejects the blob, so retry if the targets have changed.
             let now = self.members.targets(&hash);
             if result.is_ok() || now == targets || Instant::now() >= deadline {
                 break result;
@@ -104,7 +103,7 @@ impl BlobStore {
         result.map(|()| hash)
     }
 
-    /// Whether no put is under way.
+    /// Whether no put is in flight.
     pub fn is_idle(&self) -> bool {
         self.puts.available_permits() == PUTS
     }
@@ -118,13 +117,13 @@ impl BlobStore {
         turn: Arc<OwnedSemaphorePermit>,
     ) -> Result<(), BlobError> {
         if targets == [self.members.me] {
-            // Nobody else is to be asked, so the disk's own error is the clearest.
+            // With no other replica, the disk's own error is clearer than a quorum error.
             return self.write_here(hash, bytes, deadline).await;
         }
         let (tell, told) = oneshot::channel();
         let put = PutTask { hash, bytes, targets: targets.to_vec(), deadline, _turn: turn };
         self.local.runtime().spawn(self.clone().spread(put, tell));
-        let abandoned = || BlobError::Io("the put was abandoned: see the node's log".into());
+        let abandoned = || BlobError::Io("the write task failed; see the node's log".into());
         told.await.unwrap_or_else(|_| Err(abandoned()))
     }
 
@@ -135,7 +134,7 @@ impl BlobStore {
         let (from, result) = match got.await {
             Ok(Some(FoundSource::Here(bytes))) => (metrics::FROM_HERE, Ok(bytes)),
             Ok(Some(FoundSource::Fetched(bytes, _flight))) => {
-                // A disk that is slow must not cost the caller what was fetched in time.
+                // A slow local disk must not fail a read whose fetch met the deadline.
                 let kept = self.keep(hash, &bytes);
                 let _ = tokio::time::timeout_at(deadline.into(), kept).await;
                 (metrics::FROM_PEER, Ok(bytes))
@@ -147,8 +146,8 @@ impl BlobStore {
         result
     }
 
-    /// Makes all copies; tells the result once it is known, and goes on with the rest. Nobody
-    /// listens if the caller gave up: the copies are made all the same.
+    /// Writes all replicas, and sends the result as soon as it is known. Continues with the
+    /// remaining replicas even if the caller has been cancelled.
     async fn spread(self: Arc<Self>, put: PutTask, tell: oneshot::Sender<Result<(), BlobError>>) {
         let mut plan = PutPlan::new(&put.targets);
         let (mut tell, mut missed) = (Some(tell), Vec::new());
@@ -156,7 +155,7 @@ impl BlobStore {
             put.targets.iter().map(|node| self.copy(&put, *node)).collect();
         while let Some((node, copy)) = copies.next().await {
             if let Err(CopyRefusal { why, .. }) = &copy {
-                tracing::info!(blob = %put.hash, why, "a copy was not made");
+                tracing::info!(blob = %put.hash, why, "failed to store a blob replica");
                 missed.push(node);
             }
             if let Some(result) = plan.answered(node, copy)
@@ -165,7 +164,7 @@ impl BlobStore {
                 let _ = tell.send(result);
             }
         }
-        // What nobody has cannot be given to those that lack it.
+        // Repair needs at least one replica to copy from.
         for node in missed.into_iter().filter(|_| plan.is_somewhere()) {
             if node == self.members.me {
                 self.local.lost(put.hash);
@@ -175,7 +174,6 @@ impl BlobStore {
         }
     }
 
-    /// Makes one copy, until the deadline at most.
     async fn copy(&self, put: &PutTask, node: NodeId) -> (NodeId, Result<(), CopyRefusal>) {
         let (hash, bytes) = (put.hash, put.bytes.clone());
         let done = if node == self.members.me {
@@ -206,7 +204,7 @@ impl BlobStore {
         };
         match tokio::time::timeout_at(deadline.into(), written).await {
             Ok(result) => result,
-            Err(_) => Err(BlobError::TimedOut("the disk is too slow".to_owned())),
+            Err(_) => Err(BlobError::TimedOut("the write to disk did not complete".to_owned())),
         }
     }
 
@@ -228,7 +226,7 @@ impl BlobStore {
         if let Some(bytes) = self.fetch(hash, deadline, plan).await {
             return Some(FoundSource::Fetched(bytes, flight));
         }
-        // It may have come here while the others were asked.
+        // The blob may have been stored here while the other nodes were being tried.
         self.local.len_of(&hash)?;
         self.read_here(&hash, plan).await.map(FoundSource::Here)
     }
@@ -245,7 +243,7 @@ impl BlobStore {
         None
     }
 
-    /// The other nodes that may have a blob.
+    /// The peers that may have a blob, in the order in which to try them.
     fn sources(&self, hash: &BlobHash) -> Vec<NodeId> {
         let peers = self.remote.peers();
         let connected: Vec<NodeId> =
@@ -261,12 +259,12 @@ impl BlobStore {
             self.local.not_lost(&hash);
             return Ok(false);
         }
-        // With a full disk nothing need be fetched.
+        // Do not fetch the blob if the disk is full.
         drop(self.local.room(0).await?);
         let mut plan = GetPlan::new(hash, self.sources(&hash));
         let Some(bytes) = self.fetch(hash, deadline, &mut plan).await else {
             if plan.is_nowhere() {
-                tracing::error!(blob = %hash, "the last copy of a blob is lost: no node has it");
+                tracing::error!(blob = %hash, "a blob is lost: no node has a replica of it");
                 self.local.not_lost(&hash);
             }
             return Err(plan.not_found());
@@ -286,8 +284,8 @@ impl BlobStore {
         }
     }
 
-    /// Writes a fetched blob where it belongs here: to its place if this node should have had it,
-    /// else to the cache. The blob was found, so a disk that refuses it fails nothing.
+    /// Stores a fetched blob durably if this node is a target, and caches it otherwise. A disk
+    /// error is only logged, because the read has already succeeded.
     async fn keep(&self, hash: BlobHash, bytes: &Bytes) {
         let bytes = bytes.clone();
         let kept = match self.members.role(&hash) {
@@ -298,7 +296,7 @@ impl BlobStore {
             BlobRole::Surplus | BlobRole::Cached => self.local.cache(hash, bytes).await,
         };
         if let Err(error) = kept {
-            tracing::warn!(blob = %hash, %error, "a fetched blob could not be kept");
+            tracing::warn!(blob = %hash, %error, "failed to store a fetched blob");
         }
     }
 }
@@ -310,14 +308,14 @@ impl BlobSource for BlobStore {
 
     fn heal(&self, hash: BlobHash, deadline: Instant) -> BoxFuture<'_, Result<bool, BlobError>> {
         Box::pin(async move {
-            let late = || BlobError::TimedOut(format!("{hash}: no copy came in time"));
+            let late = || BlobError::TimedOut(format!("{hash}: no replica was received"));
             let replaced = tokio::time::timeout_at(deadline.into(), self.replace(hash, deadline));
             replaced.await.unwrap_or_else(|_| Err(late()))
         })
     }
 }
 
-/// Waits for a put's turn, and hashes its bytes.
+/// Checks the size of a blob, waits for a put permit, and hashes the blob.
 pub async fn begin_put(
     puts: &Arc<Semaphore>,
     bytes: &Bytes,
@@ -327,7 +325,7 @@ pub async fn begin_put(
     if bytes.len() as u64 > MAX_BLOB {
         return Err(BlobError::TooBig(bytes.len() as u64));
     }
-    let late = || BlobError::TimedOut("no copy was begun: too many puts are under way".into());
+    let late = || BlobError::TimedOut("too many blob writes are in flight".into());
     let turn = tokio::time::timeout_at(deadline.into(), puts.clone().acquire_owned());
     let turn = turn.await.map_err(|_| late())?.map_err(|_| late())?;
     let bytes = bytes.clone();
@@ -335,21 +333,17 @@ pub async fn begin_put(
     Ok((turn, hash))
 }
 
-/// Counts a put.
 pub fn count_put(result: &Result<(), BlobError>) {
     let count = if result.is_ok() { metrics::PUTS } else { metrics::PUT_FAILURES };
     ::metrics::counter!(count).increment(1);
 }
 
-/// Where a get found its blob.
 enum FoundSource {
-    /// On this node.
     Here(Bytes),
-    /// On another; whoever else wants it waits until it is kept here.
+    /// The guard makes concurrent readers wait until the blob is stored locally.
     Fetched(Bytes, BlobGuard),
 }
 
-/// A put under way.
 struct PutTask {
     hash: BlobHash,
     bytes: Bytes,

@@ -1,4 +1,4 @@
-//! Moving one blob over one stream: what both ends do, whatever the stream is made of.
+//! The protocol that transfers one blob over one stream, independent of the transport.
 
 use std::time::{Duration, Instant};
 
@@ -13,34 +13,33 @@ use crate::id::{BlobHash, NodeId};
 use crate::wire::blobs::{BlobBulk, BulkReply, MAX_REPLY};
 use crate::wire::{MalformedMessage, decode, encode};
 
-/// Bytes written or read at once: large enough for the stream, small beside other traffic.
+/// Large enough for good throughput, and small enough not to delay other traffic.
 const CHUNK: usize = 256 << 10;
-/// A transfer slower than this, in bytes per second, is given up, so that a peer which drips or
-/// stalls holds nothing for long.
+/// A transfer that is slower than this, in bytes per second, is aborted, so that a stalled peer
+/// cannot hold resources for long.
 const SLOWEST: u64 = 4 << 20;
-/// Time for the other node to begin: its queue for memory and disk, and the disk itself.
+/// Allows for the peer's queues for memory and disk, and for the latency of the disk.
 pub const REPLY_WAIT: Duration = Duration::from_secs(5);
 
-/// Memory for the blobs that are on their way: bounds both their bytes and their number.
+/// Limits the total size and the number of the blobs in flight.
 pub struct TransferBudget {
     units: Semaphore,
 }
 
 impl TransferBudget {
-    /// One unit is a MiB; a blob takes at least one.
+    /// A blob takes at least one unit.
     const UNIT: u64 = 1 << 20;
-    /// Units of one budget: room for two of the largest blobs, or for 512 small ones.
+    /// Enough for two blobs of the maximum size, or for 512 small ones.
     const UNITS: usize = 2 * (MAX_BLOB / Self::UNIT) as usize;
 
-    /// All of it free.
     pub fn new() -> Self {
         Self { units: Semaphore::new(Self::UNITS) }
     }
 
-    /// Waits for room for `len` bytes, which is returned when the permit is dropped.
+    /// Waits until `len` bytes are available. Dropping the permit releases them.
     pub async fn take(&self, len: u64) -> Result<SemaphorePermit<'_>, TransferError> {
         let units = len.div_ceil(Self::UNIT).clamp(1, Self::UNITS as u64);
-        // At most 512, so that it fits.
+        // There are at most 512 units, so the cast is lossless.
         self.units
             .acquire_many(units as u32)
             .await
@@ -48,12 +47,12 @@ impl TransferBudget {
     }
 }
 
-/// How long moving `len` bytes may take, once they flow.
+/// The time allowed for transferring `len` bytes, excluding the wait for the first one.
 pub fn time_for(len: u64) -> Duration {
     Duration::from_secs(len / SLOWEST)
 }
 
-/// Runs `work` until `deadline` at most.
+/// `what` completes the error message "timed out while …".
 pub async fn within<T>(
     deadline: Instant,
     what: &'static str,
@@ -65,7 +64,7 @@ pub async fn within<T>(
     }
 }
 
-/// Gets a blob from a node, checked. `budget` bounds what is received at once.
+/// Downloads a blob from a node and verifies it. `budget` limits concurrent downloads.
 pub async fn fetch(
     remote: &dyn RemoteBlobs,
     from: NodeId,
@@ -75,7 +74,7 @@ pub async fn fetch(
 ) -> Result<Bytes, TransferError> {
     let first = deadline.min(Instant::now() + REPLY_WAIT);
     let mut stream = remote.open(from, BlobBulk::Fetch(hash), first).await?;
-    let reply = within(first, "no answer came", receive_reply(&mut stream.recv)).await?;
+    let reply = within(first, "waiting for a reply", receive_reply(&mut stream.recv)).await?;
     let len = match reply {
         BulkReply::Found(len) if len <= MAX_BLOB => len,
         BulkReply::Found(len) => return Err(TransferError::TooBig(len)),
@@ -89,10 +88,10 @@ pub async fn fetch(
         send_reply(&mut stream.send, &BulkReply::Go).await?;
         receive_blob(&mut stream.recv, hash, len).await
     };
-    within(last, "its bytes did not come in time", body).await
+    within(last, "receiving the blob", body).await
 }
 
-/// Gives a blob to a node; returns when it is durable there.
+/// Uploads a blob to a node, and returns when it is durable there.
 pub async fn offer(
     remote: &dyn RemoteBlobs,
     to: NodeId,
@@ -111,8 +110,8 @@ pub async fn offer(
             reply => return Err(unexpected(&reply)),
         }
         let sent = send_blob(&mut *stream.send, bytes).await;
-        // A node that refuses stops reading, and says why: that is worth more than the write's
-        // error.
+        // A node that rejects the blob stops reading and sends its reason, which is more useful
+        // than the resulting write error.
         match (receive_reply(&mut stream.recv).await, sent) {
             (Ok(BulkReply::Stored), _) => Ok(()),
             (Ok(BulkReply::Refused(why)), _) => Err(TransferError::Refused(why)),
@@ -121,10 +120,10 @@ pub async fn offer(
             (Ok(reply), Ok(())) => Err(unexpected(&reply)),
         }
     };
-    within(deadline, "it did not store it in time", work).await
+    within(deadline, "storing the blob", work).await
 }
 
-/// Writes a blob's bytes, and ends the stream's direction.
+/// Writes a blob and closes the sending half of the stream.
 pub async fn send_blob(to: &mut dyn BlobSink, bytes: &Bytes) -> Result<(), TransferError> {
     for chunk in bytes.chunks(CHUNK) {
         to.write_shared(bytes.slice_ref(chunk)).await?;
@@ -133,14 +132,14 @@ pub async fn send_blob(to: &mut dyn BlobSink, bytes: &Bytes) -> Result<(), Trans
     Ok(to.shutdown().await?)
 }
 
-/// Reads the `len` bytes of a blob, and hashes them as they come to check that they are it. The caller has checked `len`
-/// against [`MAX_BLOB`] and made room for it.
+/// Reads a blob of `len` bytes, hashing it as it arrives. The caller must have checked `len`
+/// against [`MAX_BLOB`] and acquired memory for it.
 pub async fn receive_blob<R>(from: &mut R, hash: BlobHash, len: u64) -> Result<Bytes, TransferError>
 where
     R: AsyncRead + Unpin + ?Sized,
 {
     let size = usize::try_from(len).map_err(|_| TransferError::TooBig(len))?;
-    // Pages that no byte came for are never touched, and cost nothing.
+    // Pages are not committed until data arrives for them.
     let mut bytes = BytesMut::with_capacity(size);
     let (mut hasher, mut hashed) = (blake3::Hasher::new(), 0);
     while hashed < size {
@@ -153,7 +152,7 @@ where
         }
         hasher.update(&bytes[hashed..]);
         hashed = end;
-        // That took some 100 µs of the control runtime.
+        // Hashing a chunk occupies the control runtime for about 100 µs.
         tokio::task::yield_now().await;
     }
     if BlobHash(hasher.finalize().into()) != hash {
@@ -163,7 +162,7 @@ where
     Ok(bytes.freeze())
 }
 
-/// Writes a reply with its length before it.
+/// Writes a length-prefixed reply.
 pub async fn send_reply<W>(to: &mut W, reply: &BulkReply) -> Result<(), TransferError>
 where
     W: AsyncWrite + Unpin + ?Sized,
@@ -183,15 +182,14 @@ where
     let len = from.read_u32_le().await? as usize;
     if len > MAX_REPLY {
         let why = format!("its length of {len} bytes exceeds {MAX_REPLY}");
-        return Err(MalformedMessage { what: "answer on a blob stream", why }.into());
+        return Err(MalformedMessage { what: "blob stream reply", why }.into());
     }
     let mut archive = vec![0; len];
     from.read_exact(&mut archive).await?;
-    Ok(decode("answer on a blob stream", &archive)?)
+    Ok(decode("blob stream reply", &archive)?)
 }
 
-/// A reply that answers another question.
+/// The error for a reply that is invalid at this point of the protocol.
 pub fn unexpected(reply: &BulkReply) -> TransferError {
-    MalformedMessage { what: "answer on a blob stream", why: format!("{reply:?} is none here") }
-        .into()
+    MalformedMessage { what: "blob stream reply", why: format!("unexpected {reply:?}") }.into()
 }

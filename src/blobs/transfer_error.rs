@@ -1,4 +1,4 @@
-//! Why a blob was not moved between two nodes.
+//! Errors of blob transfers between nodes.
 
 use std::io;
 
@@ -7,54 +7,38 @@ use crate::id::NodeId;
 use crate::net::RequestError;
 use crate::wire::MalformedMessage;
 
-/// Why a blob was not moved.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
-    /// The node could not be asked. The text names it.
+    /// The request could not be sent. The message names the node.
     #[error(transparent)]
     Request(#[from] RequestError),
-    /// The stream broke.
-    #[error("the stream broke: {0}")]
+    #[error("stream error: {0}")]
     Stream(String),
-    /// The deadline passed.
-    #[error("it was too slow: {0}")]
+    #[error("timed out while {0}")]
     TimedOut(&'static str),
-    /// It does not have the blob.
-    #[error("does not have it")]
+    #[error("blob not found")]
     NotFound,
-    /// It would not.
-    #[error("refused: {0}")]
+    #[error("rejected: {0}")]
     Refused(String),
-    /// Its disk has no room.
-    #[error("its disk is full: {0}")]
+    #[error("disk full: {0}")]
     Full(String),
-    /// It announced more bytes than a blob may have.
-    #[error("announced {0} bytes, more than a blob may have")]
+    #[error("announced {0} bytes, which exceeds the maximum blob size")]
     TooBig(u64),
-    /// The stream ended before the blob did.
-    #[error("sent {got} of {len} bytes")]
-    Ended {
-        /// Bytes that came.
-        got: u64,
-        /// Bytes announced.
-        len: u64,
-    },
-    /// The bytes are not the blob.
-    #[error("sent bytes that do not have the blob's hash")]
+    #[error("the stream ended at byte {got} of {len}")]
+    Ended { got: u64, len: u64 },
+    #[error("the received data does not match the blob's hash")]
     WrongHash,
-    /// It said what no message says.
     #[error(transparent)]
     Malformed(#[from] MalformedMessage),
-    /// This node takes no more blobs.
-    #[error("this node leaves the cluster")]
+    #[error("the node is leaving the cluster")]
     Leaving,
-    /// Something failed here, not there.
+    /// The failure is on this node, not on the peer.
     #[error(transparent)]
     Here(#[from] BlobError),
 }
 
 impl TransferError {
-    /// The error as a sentence that names the node.
+    /// Formats the error with the id of the peer.
     pub fn told(&self, node: NodeId) -> String {
         match self {
             Self::Request(error) => error.to_string(),

@@ -1,5 +1,6 @@
-//! What a node does when a record of the log is applied: it updates its cached files, and answers
-//! those who made the changes. Both happen under the lock of the tree, so in the order of the log.
+//! The effects of an applied record on this node: it updates the cached files, and replies to the
+//! callers whose changes the record contains. Both happen under the tree's lock, and therefore in
+//! log order.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -16,17 +17,16 @@ use super::repeats::{KEPT_NS, RecordResults};
 use super::tree::{ChangedBytes, TreeEffects};
 use crate::clock::now_ns;
 
-/// What came of changes: of each, what the tree says.
+/// The result of each change, or the error that prevented the whole record from being committed.
 pub type ChangeResults = Result<RecordResults, FileError>;
 
-/// What is known here of a tree.
+/// The state of a mount that its lock protects.
 #[derive(Default)]
 pub struct MountState {
-    /// The tree, as of some place in the log.
     pub followed: FollowedTree,
-    /// Files that were used here.
+    /// The files that are open here or were recently.
     pub copies: HashMap<Inode, Arc<FileCopy>>,
-    /// This node's records that are in flight or whose outcome is unknown, by their ids.
+    /// This node's records that are in flight or whose outcome is indeterminate, by record id.
     pub waiting: HashMap<u64, Vec<SentChanges>>,
     /// This node changed the tree since it last checked whether compaction would free storage.
     pub may_have_garbage: bool,
@@ -34,23 +34,20 @@ pub struct MountState {
 
 /// The changes that one caller has in a record.
 pub struct SentChanges {
-    /// Their number.
     pub count: usize,
     /// Present if the only change is a write-back.
     pub receipt: Option<WriteReceipt>,
-    /// Taken when the caller gets its answer.
+    /// Taken when the reply is sent.
     pub reply: Option<oneshot::Sender<ChangeResults>>,
-    /// When they were queued.
     pub since: Instant,
 }
 
 /// The dirty data that a write-back stores.
 pub struct WriteReceipt {
-    /// Its file.
     pub copy: Weak<FileCopy>,
-    /// The generation of the dirty data. After a discard, the write-back counts as anyone's write.
+    /// The generation of the dirty data. After a discard, the write-back is treated like another
+    /// node's write.
     pub generation: u64,
-    /// Which part of it.
     pub target: WriteTarget,
 }
 
@@ -79,7 +76,7 @@ impl SentChanges {
             && self.receipt.as_ref().is_none_or(|receipt| receipt.file().is_some())
     }
 
-    /// Answers the caller, unless it has an answer or has gone.
+    /// Replies to the caller, at most once.
     pub fn answer(&mut self, results: ChangeResults) {
         if let Some(reply) = self.reply.take() {
             drop(reply.send(results));
@@ -88,7 +85,7 @@ impl SentChanges {
 }
 
 impl MountState {
-    /// Applies changes to a tree that nobody else sees; its bytes are in the copies alone.
+    /// Applies changes to a private tree, whose file data exists only in the cache.
     pub fn apply_privately(&mut self, changes: &[TreeChange]) -> RecordResults {
         self.drop_unnamed();
         let effects = Arc::make_mut(&mut self.followed.tree).apply(changes, now_ns(), (0, 0));
@@ -96,7 +93,7 @@ impl MountState {
         effects.results
     }
 
-    /// Drops files without a name that nobody has open: others cannot have them either.
+    /// Drops the unlinked files of a private tree that are no longer open.
     pub fn drop_unnamed(&mut self) {
         let Self { followed, copies, .. } = self;
         let is_open =
@@ -105,7 +102,7 @@ impl MountState {
         gone.iter().for_each(|file| drop(copies.remove(file)));
     }
 
-    /// A record was applied. Returns the pieces that this node has to delete.
+    /// Handles an applied record. Returns the pieces that this node must delete.
     pub fn applied(&mut self, record: FollowedRecord) -> Vec<PieceId> {
         let TreeEffects { results, bytes, unused } = record.effects;
         let sent = self.waiting.remove(&record.id);
@@ -138,7 +135,8 @@ impl MountState {
         }
     }
 
-    /// The tree was replaced by an image, and records before that image were never read here.
+    /// Reconciles the pending records and the cache after the tree was replaced by a snapshot that
+    /// includes records which this node never read.
     pub fn skipped_records(&mut self) {
         let Self { followed, copies, waiting, .. } = self;
         waiting.retain(|id, sent| {
@@ -173,12 +171,16 @@ impl MountState {
     }
 }
 
-/// Gives each caller its share of a record's results.
+/// Distributes the results of a record among its callers.
 fn answer(sent: Vec<SentChanges>, results: RecordResults) {
+    debug_assert!(
+        results.is_empty() || results.len() == sent.iter().map(|part| part.count).sum::<usize>(),
+        "a record has one result for each change that was sent"
+    );
     let mut results = results.into_iter();
     for mut part in sent {
         let own: RecordResults = results.by_ref().take(part.count).collect();
-        // There are none if an empty record with the same id was applied instead.
+        // There are no results if an empty record with the same id was applied instead.
         let is_applied = own.len() == part.count;
         part.answer(if is_applied { Ok(own) } else { Err(FileError::Unavailable) });
     }

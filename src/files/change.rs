@@ -1,6 +1,5 @@
-//! Changes of a tree, and how its log holds them: records, one behind the other. Each has a head that
-//! says how long it is, an archive, and behind that the bytes that files get by it.
-// rkyv's derive makes fields of its own for the variants below, without a word on them.
+//! The changes to a tree, and the format of its log. A log is a sequence of records. Each record
+//! consists of a header, an rkyv archive, and the inline file data of its changes.
 
 use bytes::Bytes;
 use rkyv::{Archive, Deserialize, Serialize};
@@ -12,47 +11,45 @@ use crate::wire::consensus::SessionId;
 use crate::wire::shards::COMPACTED_PIECE;
 use crate::wire::{self, MalformedMessage};
 
-/// Names a file, a folder or a link of a tree, whatever its path is.
+/// Identifies a file, directory or symbolic link within a tree.
 pub type Inode = u64;
 
-/// The folder that has no other above it.
 pub const ROOT: Inode = 1;
-/// The folder, below the root, in which parts of late files are noted that somebody waits for.
+/// The directory in the root where ranks request the parts of lazily uploaded files.
 pub const WANTED: &str = ".faasm";
-/// Most bytes of a record: it is appended as one element.
+/// A record is appended to the log atomically, which limits its size.
 pub const MAX_RECORD: usize = 1 << 20;
-/// Of those, what the bytes of files may take.
+/// The share of a record that inline file data may take.
 pub const MAX_BESIDE: usize = 768 << 10;
 /// Format version in each record header. Version 2 added variants at the ends of the enums, so
 /// version 1 records are read by the same types.
 const VERSION: u32 = 2;
-/// The bytes of a head: version, length of the archive, length of what is behind it.
+/// The header holds the version, the length of the archive and the length of the inline data.
 const HEAD: usize = 12;
 
-/// Bytes of files that lie outside of the log.
+/// Identifies a piece: an immutable object that stores file data outside the log.
 #[derive(
     Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug,
 )]
 pub struct PieceId {
-    /// When it was made, in milliseconds since 1970: what is old and used by no file can go.
+    /// Milliseconds since the Unix epoch. An unreferenced piece is deleted only when it is old.
     pub made_ms: u64,
-    /// Drawn at random.
     pub random: u64,
-    /// How long it is, if it holds bytes of several files; else 0.
+    /// The length of the piece if it is a pack, and otherwise 0.
     pub pack: u32,
 }
 
-/// Where bytes of a file are.
+/// Where file data is stored.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ByteSource {
-    /// In the log, from this place on.
+    /// At this position of the log.
     Log(u64),
-    /// In a piece, from this byte on.
+    /// At this offset of a piece.
     Piece(PieceId, u64),
 }
 
 impl ByteSource {
-    /// The source of the byte that lies this far after the first.
+    /// Advances the source by this many bytes.
     pub fn skip(self, bytes: u64) -> Self {
         match self {
             Self::Log(at) => Self::Log(at + bytes),
@@ -75,53 +72,52 @@ impl PieceId {
     }
 }
 
-/// What is made.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum NewEntry {
-    /// An empty folder.
     Folder,
-    /// An empty file.
     File,
     /// A symbolic link to this path.
     Link(String),
 }
 
-/// A change of a tree. What names an entry by its folder and name fails if others were faster.
+/// A change to a tree. It is validated when it is applied, so it may fail because of a concurrent
+/// change that precedes it in the log.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum TreeChange {
-    /// Makes an entry where none is; gives its number.
+    /// Creates an entry, unless the name exists; returns its inode.
     Make { folder: Inode, name: String, what: NewEntry, mode: u32 },
-    /// Gives a file one more name.
+    /// Creates a hard link.
     Link { folder: Inode, name: String, file: Inode },
-    /// Removes a name, or an empty folder.
+    /// Unlinks a name, or removes an empty directory.
     Remove { folder: Inode, name: String, is_folder: bool },
-    /// Gives an entry another name, in place of what has that.
+    /// Renames an entry, replacing any entry at the destination.
     Rename { from: (Inode, String), to: (Inode, String) },
-    /// Writes bytes: those beside the record that were not taken by a change before, or of a piece.
+    /// Writes data from a piece or, without one, the next `len` bytes of the record's inline data.
     Write { file: Inode, off: u64, len: u64, piece: Option<(PieceId, u64)> },
-    /// Writes bytes beside the record behind the end of a file; gives the place.
+    /// Appends inline data to a file; returns its offset.
     Append { file: Inode, len: u64 },
-    /// Cuts a file, or lengthens it with zeros.
+    /// Truncates a file, or extends it with zeros.
     Resize { file: Inode, len: u64 },
-    /// Sets when it was read and written last, in nanoseconds since 1970.
+    /// Sets the access and modification times, in nanoseconds since the Unix epoch.
     Times { entry: Inode, accessed: Option<u64>, modified: Option<u64> },
-    /// Sets who may do what, which nothing here looks at.
+    /// Sets the permission bits, which are stored but not enforced.
     Mode { entry: Inode, mode: u32 },
     /// These unlinked files are still open, so the next [`Reclaim`](Self::Reclaim) keeps them.
     Hold { files: Vec<Inode> },
-    /// Takes a lock, or fails since somebody else has one there.
+    /// Acquires a lock, or fails if it conflicts with another owner's.
     Lock { file: Inode, lock: FileLock },
-    /// Releases what somebody has locked in a range.
+    /// Releases an owner's locks in a range.
     Unlock { file: Inode, owner: LockOwner, start: u64, end: u64 },
-    /// Releases all that an owner has, or all that is held in a session that is over.
+    /// Releases all locks of an owner or, without one, of an expired session.
     Release { session: SessionId, owner: Option<u64> },
-    /// Writes parts of a file, all of them or none; gives its new version.
+    /// Writes several ranges of a file atomically; returns its new version.
     Patch(Box<FilePatch>),
-    /// Puts a whole file where a name is; gives its number.
+    /// Atomically creates or replaces a whole file; returns its inode.
     Put(Box<PutFile>),
-    /// The tree has all that it begins with.
+    /// Marks the end of the initial contents of a job's tree.
     Filled,
-    /// Performs an action if a condition holds for an entry; fails with [`FileError::Exists`] if it does not.
+    /// Performs an action if a condition holds for an entry, and otherwise fails with
+    /// [`FileError::Exists`].
     Conditional(Box<ConditionalChange>),
     /// Stores data that a node had buffered; returns the offset of appended data.
     WriteBack(Box<WriteBack>),
@@ -138,13 +134,12 @@ const _: () = assert!(size_of::<ArchivedImageItem>() == 72);
 /// Buffered data of one file.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct WriteBack {
-    /// The file that was written.
     pub file: Inode,
-    /// The session in which the writer held file locks. If it was evicted, the write is rejected.
+    /// The session in which the writer held file locks. The write is rejected if that session has
+    /// been evicted.
     pub fence: Option<SessionId>,
-    /// The piece that holds the data; without one, the data follows the record.
+    /// The piece that holds the data; `None` if the data is inline.
     pub piece: Option<PieceId>,
-    /// Where in the file the data goes.
     pub target: WriteTarget,
 }
 
@@ -167,35 +162,32 @@ impl WriteTarget {
     }
 }
 
-/// Parts of a file that are written all at once, if nobody was faster.
+/// An atomic write of several ranges, which succeeds only if the file has the expected version.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct FilePatch {
-    /// Which file.
     pub file: Inode,
-    /// Its version must be this one.
+    /// The expected version.
     pub version: u64,
-    /// Of each part: its place, its length, and where it begins in the bytes of all.
+    /// For each range: its offset in the file, its length, and its offset in the data.
     pub parts: Vec<(u64, u64, u64)>,
-    /// The bytes are in this piece, else beside the record.
+    /// The piece that holds the data; `None` if the data is inline.
     pub piece: Option<PieceId>,
-    /// How long the file is from then on.
+    /// The new length of the file.
     pub len: u64,
 }
 
-/// A file that comes whole: others see what was there before, or all of it.
+/// Creates or replaces a file atomically: readers see either the old file or all of the new one.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct PutFile {
-    /// Into this folder.
     pub folder: Inode,
-    /// With this name, in place of what has it.
     pub name: String,
-    /// Who may do what; as before if it is not said.
+    /// Defaults to the mode of the file that is replaced.
     pub mode: Option<u32>,
-    /// When it was written last; now if it is not said.
+    /// Defaults to the time of the record.
     pub modified: Option<u64>,
-    /// Only if this is so.
     pub only: PutCondition,
-    /// Its bytes, part behind part: the length of each, and where it is if it is not beside the record.
+    /// The consecutive parts of the file: the length of each and, unless it is inline, its piece
+    /// and its offset in the piece.
     pub parts: Vec<(u64, Option<(PieceId, u64)>)>,
 }
 
@@ -205,21 +197,20 @@ impl PutFile {
     }
 }
 
-/// What must be there for a file to be put.
+/// The precondition of a [`PutFile`].
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PutCondition {
-    /// Anything but a folder, or nothing.
     Any,
-    /// Nothing.
+    /// The name must not exist.
     Missing,
-    /// Something.
+    /// The name must exist.
     Exists,
-    /// This file, last changed at this place of the log.
+    /// The name must refer to this inode at this version.
     Is(Inode, u64),
 }
 
 impl TreeChange {
-    /// What it takes of a record, about, and never less.
+    /// An upper bound on the bytes that the change takes in a record, excluding its inline data.
     pub fn cost(&self) -> usize {
         const EACH: usize = 96;
         EACH + match self {
@@ -241,7 +232,8 @@ impl TreeChange {
     }
 
     /// Whether an exhausted quota rejects the change. Only changes that store data in the log are
-    /// metered: a piece was admitted when it was stored, and the number of entries has its own limit.
+    /// metered: a piece was admitted when it was stored, and the number of entries has its own
+    /// limit.
     pub fn is_metered(&self) -> bool {
         match self {
             Self::Make { what, .. } => matches!(what, NewEntry::Link(_)),
@@ -258,22 +250,20 @@ impl TreeChange {
     }
 }
 
-/// A part of a whole tree, as a new log begins with it.
+/// An item of the snapshot with which a compacted log begins.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum ImageItem {
-    /// The number of the next entry, and the time of the tree.
+    /// The next inode number, and the time of the tree. Starts a snapshot.
     Next(Inode, u64),
-    /// An entry: its number, what it is, and what is known of it.
     Entry(Inode, EntryImage, EntryFacts),
-    /// Names of a folder: place in the order, name, entry.
+    /// Entries of a directory: position, name and inode.
     Names(Inode, Vec<(u64, String, Inode)>),
-    /// Where bytes of a file are: place, length, source.
+    /// Extents of a file: offset, length and source.
     Parts(Inode, Vec<(u64, u64, ByteSource)>),
-    /// The locks on a file.
     Locks(Inode, Vec<FileLock>),
-    /// The place in the log at which the tree had all that it began with.
+    /// The log position at which the initial contents were complete.
     Filled(u64),
-    /// The last record of somebody: sender, number, time, and what came of it.
+    /// The last record of a sender: the sender, its sequence number, its time and its results.
     Last(u32, u32, u64, Vec<Result<u64, FileError>>),
     /// An unlinked file, and the position of the log at which it was last known to be open.
     Orphan(Inode, u64),
@@ -281,58 +271,54 @@ pub enum ImageItem {
     Evicted(SessionId),
 }
 
-/// What an entry is, without what is in it.
+/// The type of an entry in a snapshot. Its contents follow in separate items.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum EntryImage {
-    /// A folder, and the one above it.
+    /// A directory, with its parent.
     Folder(Inode),
-    /// A file of this length.
+    /// A regular file, with its length.
     File(u64),
-    /// A link.
+    /// A symbolic link, with its target.
     Link(String),
 }
 
-/// What is known of an entry beside its content. Times are in nanoseconds since 1970.
+/// Times are in nanoseconds since the Unix epoch.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct EntryFacts {
-    /// Who may do what, as in POSIX.
+    /// The POSIX permission bits.
     pub mode: u32,
-    /// How many names it has.
+    /// The number of hard links.
     pub links: u32,
-    /// When it was read last, as far as somebody said so.
+    /// `atime`, which reads do not update.
     pub accessed: u64,
-    /// When its content changed last.
+    /// `mtime`.
     pub modified: u64,
-    /// When anything of it changed last.
+    /// `ctime`.
     pub changed: u64,
-    /// The place in the log where its content changed last.
+    /// The log position of the last change to the content.
     pub version: u64,
 }
 
-/// What a record of a log says.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum TreeRecord {
-    /// Changes, in this order; each is done or fails on its own.
+    /// Changes that are applied in order; each succeeds or fails independently.
     Changes { id: u64, now: u64, changes: Vec<TreeChange> },
-    /// A part of the tree with which the log begins.
+    /// A part of the snapshot with which the log begins.
     Image(Vec<ImageItem>),
-    /// What is behind counts for nothing: the tree goes on in the next log.
+    /// Ends the log. Later records in it are ignored, and the tree continues in the next log.
     Seal,
 }
 
-/// A record that was read, and where its bytes are in what it was read from.
+/// A decoded record, with offsets into the buffer from which it was decoded.
 #[derive(Debug)]
 pub struct ReadRecord {
-    /// What it says.
     pub record: TreeRecord,
-    /// Where the bytes beside it begin.
     pub beside: usize,
-    /// Where it ends.
     pub end: usize,
 }
 
 impl TreeRecord {
-    /// Its bytes, with those of files behind it.
+    /// Encodes the record, followed by its inline data.
     pub fn encode(&self, beside: &[Bytes]) -> Bytes {
         let archive = wire::encode(self);
         let len: usize = beside.iter().map(Bytes::len).sum();
@@ -346,25 +332,27 @@ impl TreeRecord {
         bytes.into()
     }
 
-    /// Reads the record that bytes begin with; `None` when more of it is to come.
+    /// Decodes the record at the start of `bytes`. Returns `None` if it is incomplete.
     pub fn decode(bytes: &[u8]) -> Result<Option<ReadRecord>, MalformedMessage> {
-        let bad = |why: String| MalformedMessage { what: "log of a tree of files", why };
+        let bad = |why: String| MalformedMessage { what: "file tree log", why };
         let (words, _) = bytes.get(..HEAD).unwrap_or_default().as_chunks::<4>();
         let [version, archive, beside] = words else { return Ok(None) };
         let number = |word: &[u8; 4]| u32::from_le_bytes(*word) as usize;
         let found = u32::from_le_bytes(*version);
         if !(1..=VERSION).contains(&found) {
-            return Err(bad(format!("format version {found}; this build reads 1 to {VERSION}")));
+            return Err(bad(format!(
+                "unsupported format version {found}; this build reads versions 1 to {VERSION}"
+            )));
         }
         let (archive, beside) = (number(archive), number(beside));
         if archive.saturating_add(beside) > MAX_RECORD {
-            return Err(bad(format!("a record of {archive} and {beside} bytes")));
+            return Err(bad(format!("the record is too large ({archive} + {beside} bytes)")));
         }
         let (start, end) = (HEAD + archive, HEAD + archive + beside);
         if bytes.len() < end {
             return Ok(None);
         }
-        let record = wire::decode("record of a tree", bytes.get(HEAD..start).unwrap_or_default())?;
+        let record = wire::decode("file tree record", &bytes[HEAD..start])?;
         Ok(Some(ReadRecord { record, beside: start, end }))
     }
 }

@@ -1,8 +1,9 @@
-//! Appends this node's changes to the log, with group commit and exactly once.
+//! Appends this node's changes to the log, with group commit and at-most-once application.
 //!
-//! A record is sent until it has been applied here; the tree ignores duplicates of its id. If the
-//! sender gives up, the outcome is unknown. Before the next record it therefore sends an empty one
-//! with the same id: whichever of the two comes first in the log counts, and the other never will.
+//! A record is resent until it has been applied here, and the tree ignores duplicates of its id. If
+//! the sender gives up, the outcome is indeterminate. It therefore sends an empty record with the
+//! same id before its next one: whichever of the two comes first in the log is applied, and the
+//! other never will be.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -18,18 +19,18 @@ use super::mount::TreeMount;
 use super::repeats::record_id;
 use crate::clock::now_ns;
 
-/// Bytes of a record that has changes of several who made some: less than it may have.
+/// The size limit of a group commit, which leaves a margin below the limit of a record.
 const MAX_TOGETHER: usize = MAX_RECORD - (16 << 10);
-/// What a caller without changes counts for, so that a batch of them is bounded too.
+/// The size that a caller without changes counts for, so that a batch of such callers is bounded
+/// too.
 const MIN_COST: usize = 96;
-/// How long a record is retried while nobody answers, and the longest pause between attempts.
+/// How long a record is retried while the log is unavailable.
 const SEND_TIME: Duration = Duration::from_secs(60);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 /// The changes of one caller, which go into one record.
 pub struct QueuedChanges {
     changes: Vec<TreeChange>,
-    /// The data that follows the record.
     beside: Vec<Bytes>,
     sent: SentChanges,
 }
@@ -46,8 +47,9 @@ impl QueuedChanges {
 }
 
 impl TreeMount {
-    /// Makes changes, and returns the result of each. After [`FileError::Unavailable`] they may or
-    /// may not be applied; that is settled once any later call has succeeded.
+    /// Commits changes in one record, and returns the result of each. After
+    /// [`FileError::Unavailable`] the outcome is indeterminate; it is settled once any later commit
+    /// has succeeded.
     pub async fn change(
         &self,
         changes: Vec<TreeChange>,
@@ -66,20 +68,20 @@ impl TreeMount {
         done.await.unwrap_or(Err(FileError::Unavailable))
     }
 
-    /// Makes one change.
+    /// Commits a single change.
     pub async fn change_one(&self, change: TreeChange) -> Result<u64, FileError> {
         let mut results = self.change(vec![change], Vec::new(), None).await?;
         results.pop().unwrap_or(Err(FileError::Unavailable))
     }
 
-    /// Sends a record until it is applied. Any error but `Unavailable` means that it never will be.
+    /// Sends a record until it is applied. After any error but `Unavailable`, it never will be.
     async fn commit(&self, id: u64, record: Bytes, is_metered: bool) -> Result<(), FileError> {
         let until = Instant::now() + SEND_TIME;
         let (mut pause, mut in_doubt) = (Duration::from_millis(20), false);
         while self.state.lock().waiting.contains_key(&id) {
             match self.append(&record, id, is_metered).await {
                 Ok(()) if !self.state.lock().waiting.contains_key(&id) => break,
-                // It came after a seal, or went to a log that was deleted.
+                // The record landed after a seal, or in a log that has been deleted.
                 Ok(()) => {}
                 Err(FileError::Unavailable) => {
                     tokio::time::sleep(pause).await;
@@ -128,8 +130,13 @@ impl TreeMount {
         Ok(())
     }
 
-    /// Commits one batch. `in_doubt` is the id of the record whose outcome is unknown, if any.
+    /// Commits one batch. `in_doubt` is the id of the record whose outcome is indeterminate, if
+    /// any.
     async fn commit_batch(&self, id: u64, batch: Vec<QueuedChanges>, in_doubt: &mut Option<u64>) {
+        debug_assert!(
+            self.state.lock().waiting.keys().all(|pending| Some(*pending) == *in_doubt),
+            "only the record that is in doubt stays pending between batches"
+        );
         let is_metered = batch.iter().any(QueuedChanges::is_metered);
         let (mut changes, mut beside, mut sent) = (Vec::new(), Vec::new(), Vec::new());
         for mut queued in batch {
@@ -157,7 +164,7 @@ impl TreeMount {
     }
 }
 
-/// Commits changes in the order in which they were made, those that came meanwhile in one record.
+/// The commit task. Changes that are queued while a record is in flight share the next record.
 pub(super) async fn commit_queued(
     mount: Weak<TreeMount>,
     mut queue: mpsc::Receiver<QueuedChanges>,
@@ -178,8 +185,8 @@ pub(super) async fn commit_queued(
             }
             batch.push(next);
         }
-        // A removal must not share a record with a write that the quota rejects. Callers wait for
-        // their results, so the order among them is free.
+        // A removal must not share a record with a write that the quota rejects. Reordering is
+        // safe, because each caller waits for its result before it makes a dependent change.
         let (metered, unmetered): (Vec<_>, Vec<_>) =
             batch.into_iter().partition(QueuedChanges::is_metered);
         for batch in [metered, unmetered].into_iter().filter(|batch| !batch.is_empty()) {

@@ -1,5 +1,6 @@
 //! Log compaction. A node seals the log, moves the file data in it to packs, and creates the next
-//! log, which begins with an image of the tree. Reads go on meanwhile; writes wait for the new log.
+//! log, which begins with a snapshot of the tree. Reads continue in the meantime, but writes wait
+//! for the new log.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -14,31 +15,31 @@ use super::extents::FileExtent;
 use super::mount::TreeMount;
 use super::tree::FileTree;
 
-/// A log is compacted at this length, or when it is this many times as long as its image.
+/// A log is compacted when it has at least this size and is [`GROWTH_FACTOR`] times as large as its
+/// snapshot.
 const MIN_LOG: u64 = if cfg!(test) { 16 << 10 } else { 4 << 20 };
 const TIMES: u64 = 4;
-/// It is also compacted when that frees this many bytes, and a quarter of those that it rewrites.
+/// A log is also compacted when that frees at least this many bytes, and at least a quarter as many
+/// as it rewrites.
 const MIN_GARBAGE: u64 = 32 << 10;
-/// Bytes of a pack.
 const PACK: u64 = 8 << 20;
-/// Most bytes that one compaction moves out of old packs, since writes wait for it.
+/// Limits the data that one compaction moves out of old packs, because writes wait for it.
 const MAX_REPACKED: u64 = 64 << 20;
-/// In a file with many extents, adjacent ones below this length are merged: each takes about
-/// 100 bytes of memory on every node.
+/// In a file with many extents, adjacent extents below this length are merged, because each takes
+/// about 100 bytes of memory on every node.
 const FRAGMENT: u64 = 512;
 const MANY_EXTENTS: usize = 256;
-/// Bytes of one record of an image, about.
+/// The approximate size of one record of a snapshot.
 const RECORD: usize = 512 << 10;
-/// How long a writer waits for another node's compaction before it takes over: this, plus the time
-/// to rewrite the log at this many bytes per second, up to a limit.
+/// How long a writer waits for another node's compaction before it takes over. The time to rewrite
+/// the log at [`MIN_REWRITE_RATE`] bytes per second is added, up to a limit.
 const PATIENCE: Duration = Duration::from_secs(1);
 const SLOWEST_RATE: u64 = 4 << 20;
 const MAX_PATIENCE: Duration = Duration::from_secs(20);
-/// The pause between two checks for the next log.
+/// How often a waiting writer checks for the next log.
 const POLL: Duration = Duration::from_millis(20);
 
 impl TreeMount {
-    /// Compacts the log if it has grown long.
     pub(super) async fn compact_if_long(&self) {
         let (image, all) = self.state.lock().followed.sizes();
         if all >= MIN_LOG.max(image.saturating_mul(TIMES)) {
@@ -55,7 +56,7 @@ impl TreeMount {
         if self.refresh().await.is_ok() && self.is_wasteful() {
             self.compact().await;
         }
-        // The next round looks again: this one may have failed, or left some packs.
+        // Check again in the next round: this compaction may have failed, or left some packs.
         self.state.lock().may_have_garbage = true;
     }
 
@@ -73,7 +74,7 @@ impl TreeMount {
     async fn compact(&self) {
         let Ok(_one) = self.compacting.try_lock() else { return };
         if let Err(error) = self.seal().await {
-            tracing::warn!(%error, "cannot compact the log of a file tree yet");
+            tracing::warn!(%error, "failed to compact the log of a file tree; will retry");
         }
     }
 
@@ -136,6 +137,7 @@ impl TreeMount {
 
     /// Creates the log that follows the sealed one. If several nodes try, the first one wins.
     async fn create_next_log(&self) -> Result<(), FileError> {
+        debug_assert!(self.compacting.try_lock().is_err(), "the caller holds the compaction lock");
         let log = self.keeper()?;
         let (sealed, old, new) = {
             let state = self.state.lock();
@@ -147,17 +149,18 @@ impl TreeMount {
             log.forget(packs);
             return Err(error);
         }
+        debug_assert_eq!(tree.usage().in_log(), 0, "a snapshot must not refer to the old log");
         let unused = sealed.usage().pieces().map(|(piece, _)| piece);
         let unused: Vec<PieceId> = unused.filter(|piece| !tree.usage().uses(*piece)).collect();
         let image = records(tree.image());
         drop((sealed, tree));
-        // After an error the new log may exist and refer to the packs; the sweep finds out.
+        // After an error, the new log may exist and refer to the packs, so leave them to the sweep.
         let has_won = log.follow(old, new, image).await?;
         log.forget(if has_won { unused } else { packs });
         self.read_to_end().await
     }
 
-    /// Moves data to new packs, in the order of the files, and notes those in `packs`.
+    /// Moves data to new packs in file order, and adds their ids to `packs`.
     async fn repack(
         &self,
         tree: &mut FileTree,
@@ -190,7 +193,7 @@ impl TreeMount {
     }
 }
 
-/// The packs of which at least a quarter is garbage, with their live bytes; the emptiest first.
+/// The packs of which at least a quarter is garbage, with their live bytes, emptiest first.
 fn sparse_packs(tree: &FileTree) -> Vec<(PieceId, u64)> {
     let is_sparse = |(piece, live): &(PieceId, u64)| live * 4 <= u64::from(piece.pack) * 3;
     let mut packs: Vec<_> = tree.usage().pieces().filter(is_sparse).collect();
@@ -203,7 +206,8 @@ fn sparse_packs(tree: &FileTree) -> Vec<(PieceId, u64)> {
     packs
 }
 
-/// The extents that are in the log, in sparse packs, or fragments; by file and offset.
+/// The extents that are in the log, are in sparse packs or are fragments, sorted by file and
+/// offset.
 fn extents_to_move(tree: &FileTree) -> Vec<(Inode, FileExtent)> {
     let sparse: HashSet<PieceId> = sparse_packs(tree).into_iter().map(|(pack, _)| pack).collect();
     let mut moved = Vec::new();
@@ -229,7 +233,7 @@ fn can_merge(first: &FileExtent, second: &FileExtent) -> bool {
     first.end() == second.off && first.len.max(second.len) < FRAGMENT
 }
 
-/// An image as records, none of them too long.
+/// Splits a snapshot into records of bounded size.
 fn records(items: Vec<ImageItem>) -> Vec<Bytes> {
     let cost = |item: &ImageItem| match item {
         ImageItem::Names(_, rows) => rows.iter().map(|(_, name, _)| name.len() + 40).sum(),

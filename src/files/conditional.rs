@@ -1,6 +1,5 @@
-//! Changes with a precondition, which the tree evaluates when it applies them: a compare-and-set on an entry. The
-//! conditions are those of HTTP (RFC 9110, section 13). Pure.
-// rkyv's derive generates undocumented fields for the variants below.
+//! Changes with a precondition, which the tree evaluates when it applies them: a compare-and-set on
+//! an entry. The conditions are those of HTTP (RFC 9110, section 13). Pure.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -12,38 +11,39 @@ const SECOND: u64 = 1_000_000_000;
 /// A change that is applied only if a condition holds for an entry.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct ConditionalChange {
-    /// The entry and its condition.
     pub guard: EntryGuard,
-    /// What is done then.
     pub action: ConditionalAction,
 }
 
-/// A condition on the entry that has a name.
+/// A condition on a named entry.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct EntryGuard {
-    /// The directory of the entry.
     pub folder: Inode,
     /// The name of the entry; empty for the directory itself.
     pub name: String,
-    /// What must hold for it.
     pub condition: EntryCondition,
 }
 
-/// What a conditional change does. None of these fails with `Exists`, which is left to mean that the condition is false.
+/// None of these actions fails with `Exists`, so that error always means that the condition is
+/// false.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum ConditionalAction {
-    /// Nothing.
+    /// Only evaluates the condition.
     Check,
-    /// Puts a whole file.
     Put(PutFile),
-    /// Removes the entry.
-    Remove { is_folder: bool },
-    /// Renames an entry.
-    Rename { from: (Inode, String), to: (Inode, String) },
-    /// Creates the entry as a directory, or updates the modification time of the directory that is there. It precedes
-    /// changes inside the directory, so that a second request with the same condition fails.
+    Remove {
+        is_folder: bool,
+    },
+    Rename {
+        from: (Inode, String),
+        to: (Inode, String),
+    },
+    /// Creates the entry as a directory, or updates the modification time of the existing
+    /// directory. It precedes changes inside the directory, so that a second request with the same
+    /// condition fails.
     Claim,
-    /// Creates nested directories with these names and permissions, like `mkdir -p`, in the entry's directory.
+    /// Creates nested directories with these names and permissions in the entry's directory, like
+    /// `mkdir -p`.
     MakeNested(Vec<(String, u32)>),
 }
 
@@ -63,7 +63,8 @@ pub struct EntryCondition {
     pub matches: Option<VersionSet>,
     /// The entry must not be in this set.
     pub none_match: Option<VersionSet>,
-    /// The entry must not have been modified after this second since 1970. Ignored if `matches` is given.
+    /// The entry must not have been modified after this Unix time, in seconds. Ignored if `matches`
+    /// is set.
     pub unmodified_since: Option<u64>,
 }
 
@@ -87,7 +88,7 @@ impl VersionSet {
 }
 
 impl EntryCondition {
-    /// Whether it holds for an entry, or for the absence of one.
+    /// Evaluates the condition for an entry, or for its absence.
     pub fn holds(&self, entry: Option<&FileAbout>) -> bool {
         let is_expected = match (&self.matches, self.unmodified_since.zip(entry)) {
             (Some(versions), _) => versions.contains(entry),
@@ -97,7 +98,7 @@ impl EntryCondition {
         is_expected && !self.none_match.as_ref().is_some_and(|versions| versions.contains(entry))
     }
 
-    /// Whether it holds for everything.
+    /// Whether the condition always holds.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -111,7 +112,7 @@ impl EntryGuard {
 }
 
 impl ConditionalChange {
-    /// An upper bound of the bytes that it takes in a record.
+    /// An upper bound on the bytes that the change takes in a record.
     pub(super) fn cost(&self) -> usize {
         let sets = [&self.guard.condition.matches, &self.guard.condition.none_match];
         let versions: usize = sets.into_iter().flatten().map(VersionSet::cost).sum();

@@ -1,4 +1,4 @@
-//! This node's cache of one file, shared by everyone who has the file open here. Pure.
+//! This node's cache of one file, shared by all descriptors of the file on the node. Pure.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,29 +16,30 @@ use crate::wire::consensus::SessionId;
 
 /// The cached bytes of a file, with this node's unflushed writes on top.
 pub struct CopiedBytes {
-    /// As long as the stored file or the last dirty range, whichever ends later.
+    /// Extends to the end of the stored file or of the last dirty range, whichever is later.
     pages: TouchedPages,
-    /// The valid ranges of `pages`, dirty ones included. `None` in a private tree, where all are.
+    /// The valid ranges of `pages`, including the dirty ones. `None` in a private tree, where all
+    /// ranges are valid.
     known: Option<ByteRanges>,
     /// The length of the file in the tree.
     stored_len: u64,
-    /// What still has to be stored.
     pub dirty: DirtyData,
-    /// When it was written here last, in nanoseconds since 1970.
+    /// The time of the last local write, in nanoseconds since the Unix epoch.
     modified: Option<u64>,
-    /// It was written here, whatever its times say.
+    /// The file was written on this node. Unlike `modified`, this is never reset.
     was_written: bool,
-    /// Incremented when stored bytes change, so that a fetch that overlaps the change is not cached.
+    /// Incremented when stored bytes change, so that a fetch that races with the change is not
+    /// cached.
     epoch: u64,
-    /// Incremented when stored bytes are overwritten or cut off, but not when the file grows.
+    /// Incremented when stored bytes are overwritten or truncated, but not when the file grows.
     rewrites: u64,
-    /// What it takes of the budget.
+    /// The bytes that are charged to the budget.
     taken: u64,
     budget: Arc<ByteBudget>,
 }
 
 impl CopiedBytes {
-    /// A file that nobody else has, with these bytes, which cost nothing.
+    /// The data of a file in a private tree. The initial bytes are not charged to the budget.
     pub fn own(given: Bytes, budget: Arc<ByteBudget>) -> Self {
         Self {
             pages: TouchedPages::new(given),
@@ -54,7 +55,7 @@ impl CopiedBytes {
         }
     }
 
-    /// A copy of a file of this length, of which nothing is here.
+    /// An empty cache for a stored file of this length.
     pub fn of(len: u64, budget: Arc<ByteBudget>) -> Self {
         let mut copy = Self::own(Bytes::new(), budget);
         copy.pages.resize(len);
@@ -72,32 +73,29 @@ impl CopiedBytes {
         self.pages.size()
     }
 
-    /// When it was written here last, if others do not know of it.
+    /// The time of the last local write, if the tree does not reflect it yet.
     pub fn modified(&self) -> Option<u64> {
         self.modified.filter(|_| self.known.is_none() || !self.dirty.is_empty())
     }
 
-    /// Somebody said when it was written last: that counts until it is written again.
+    /// Call after the modification time was set explicitly, which takes precedence until the next
+    /// write.
     pub fn has_times(&mut self) {
         self.modified = None;
     }
 
-    /// Whether it was written here at all.
     pub fn was_written(&self) -> bool {
         self.was_written
     }
 
-    /// What it takes of the budget.
     pub fn taken(&self) -> u64 {
         self.taken
     }
 
-    /// Changes when stored bytes change.
     pub fn epoch(&self) -> u64 {
         self.epoch
     }
 
-    /// Changes when stored bytes are overwritten or cut off.
     pub fn rewrites(&self) -> u64 {
         self.rewrites
     }
@@ -108,7 +106,7 @@ impl CopiedBytes {
         self.known.iter().flat_map(move |known| known.gaps(range.clone()))
     }
 
-    /// Copies bytes from an offset; returns their number. Gaps get arbitrary bytes.
+    /// Reads from an offset, and returns the number of bytes. Gaps yield arbitrary data.
     pub fn read(&self, at: u64, into: &mut [u8]) -> usize {
         let count = self.pages.read(at, into);
         let skip = (at + count as u64).saturating_sub(self.pages.size());
@@ -123,14 +121,15 @@ impl CopiedBytes {
         Ok(())
     }
 
-    /// Returns to the budget what is no longer in use.
+    /// Returns unused memory to the budget.
     fn recount(&mut self) {
         let now = self.pages.taken() + self.dirty.appended_len();
         self.budget.give(self.taken - now);
         self.taken = now;
     }
 
-    /// Caches stored bytes for the gaps among them. Returns false if the budget is exhausted.
+    /// Copies fetched bytes into the gaps that they cover. Returns false if the budget is
+    /// exhausted.
     pub fn fill(&mut self, at: u64, bytes: &[u8]) -> bool {
         let gaps: Vec<_> = self.gaps(at..at + bytes.len() as u64).collect();
         for gap in gaps {
@@ -179,8 +178,8 @@ impl CopiedBytes {
         (self.modified, self.was_written) = (Some(now_ns()), true);
     }
 
-    /// Drops the dirty data that a truncation by this node is about to cut off; returns whether
-    /// there was any.
+    /// Drops the dirty data that a local truncation is about to remove, and returns whether there
+    /// was any.
     pub fn drop_dirty_from(&mut self, len: u64, appends_too: bool) -> bool {
         let has_dropped = self.dirty.truncate(len, appends_too);
         self.invalidate(len..u64::MAX);
@@ -191,7 +190,9 @@ impl CopiedBytes {
     /// The data of a batch from [`DirtyData::next_batch`].
     pub fn batch_data(&self, target: &WriteTarget) -> Bytes {
         let WriteTarget::Ranges(ranges) = target else {
-            return self.dirty.first_appended().map(Bytes::copy_from_slice).unwrap_or_default();
+            let chunk = self.dirty.first_appended().unwrap_or_default();
+            debug_assert_eq!(chunk.len() as u64, target.bytes(), "the batch is the first append");
+            return Bytes::copy_from_slice(chunk);
         };
         let (mut data, mut done) = (vec![0; target.bytes() as usize], 0);
         for (off, len) in ranges {
@@ -201,7 +202,7 @@ impl CopiedBytes {
         data.into()
     }
 
-    /// A batch of this node was stored; an append went to offset `at`.
+    /// Marks a batch as stored. `offset` is where an append landed.
     pub fn confirm(&mut self, target: &WriteTarget, at: u64) {
         let WriteTarget::Ranges(ranges) = target else {
             let Some(chunk) = self.dirty.confirm_append() else { return };
@@ -220,14 +221,14 @@ impl CopiedBytes {
         self.epoch += 1;
     }
 
-    /// Gives up the unflushed writes, and shows the stored file again.
+    /// Discards the unflushed writes, so that the stored file is visible again.
     pub fn discard(&mut self, why: FileError) {
         self.dirty.discard(why);
         self.thin();
         self.has_length(self.stored_len);
     }
 
-    /// Somebody else wrote there.
+    /// Invalidates a range that was written in the stored file.
     pub fn is_old(&mut self, range: Range<u64>) {
         if range.start < self.pages.size() {
             self.invalidate(range.clone());
@@ -237,7 +238,8 @@ impl CopiedBytes {
         self.pages.resize(self.pages.size().max(range.end));
     }
 
-    /// The stored file has this length now. Unflushed writes beyond it count as later, and stay.
+    /// Applies a new length of the stored file. Unflushed writes beyond it are ordered after the
+    /// change, and are therefore kept.
     pub fn has_length(&mut self, len: u64) {
         if self.known.is_some() {
             self.rewrites += u64::from(len < self.stored_len);
@@ -248,7 +250,7 @@ impl CopiedBytes {
         }
     }
 
-    /// Any stored byte may have changed, and the stored file has this length.
+    /// Invalidates all stored bytes, and applies a new length of the stored file.
     pub fn reset(&mut self, len: u64) {
         self.rewrites += 1;
         self.thin();

@@ -11,9 +11,9 @@ use super::error::FileError;
 use crate::ranges::ByteRanges;
 use crate::wire::consensus::SessionId;
 
-/// Most bytes of overwritten ranges in one record, and so in one piece.
+/// Limits the overwritten data of one record, and therefore the size of its piece.
 const MAX_BATCH: u64 = 16 << 20;
-/// Most ranges in one record; each takes 16 bytes of it.
+/// Each range takes 16 bytes of the record.
 const MAX_RANGES: usize = 16_000;
 /// Appends are combined up to this size. A single append is never split.
 const MAX_COMBINED: usize = 256 << 10;
@@ -23,32 +23,30 @@ const MAX_COMBINED: usize = 256 << 10;
 pub struct DirtyData {
     /// Ranges that were written since the last flush began.
     written: ByteRanges,
-    /// Ranges that a flush has taken on.
+    /// Ranges that belong to the current flush.
     flushing: ByteRanges,
     /// Appended data, which gets its offset from the log. Each chunk becomes one change.
     appended: VecDeque<Vec<u8>>,
-    /// The number of leading chunks that a flush has taken on; they no longer grow.
+    /// The number of leading chunks that belong to the current flush, and no longer grow.
     closed: usize,
     appended_len: u64,
     /// Bytes written since the last flush began; those written twice count twice.
     recent: u64,
     /// The oldest session in which a writer of this data held file locks.
     fence: Option<SessionId>,
-    /// Why the last flush failed, until one succeeds.
+    /// The error of the last flush, until one succeeds.
     failure: Option<FileError>,
-    /// Counts the discards.
+    /// Incremented by every discard.
     generation: u64,
     /// The cause of the last discard.
     discarded: Option<FileError>,
 }
 
 impl DirtyData {
-    /// Whether everything has been stored.
     pub fn is_empty(&self) -> bool {
         self.written.is_empty() && self.flushing.is_empty() && self.appended.is_empty()
     }
 
-    /// The number of appended bytes.
     pub fn appended_len(&self) -> u64 {
         self.appended_len
     }
@@ -63,17 +61,15 @@ impl DirtyData {
         self.fence
     }
 
-    /// Why the last flush failed, as long as data is left.
+    /// The error of the last flush, as long as dirty data remains.
     pub fn failure(&self) -> Option<FileError> {
         self.failure
     }
 
-    /// Notes how a flush ended.
     pub fn set_failure(&mut self, failure: Option<FileError>) {
         self.failure = failure.filter(|_| !self.is_empty());
     }
 
-    /// Changes whenever data is discarded.
     pub fn generation(&self) -> u64 {
         self.generation
     }
@@ -93,7 +89,7 @@ impl DirtyData {
         self.written.end().max(self.flushing.end())
     }
 
-    /// Notes a write at an offset.
+    /// Records a write at an offset.
     pub fn write(&mut self, range: Range<u64>, fence: Option<SessionId>) {
         self.add_fence(fence);
         self.recent += range.end - range.start;
@@ -124,7 +120,8 @@ impl DirtyData {
         into.iter_mut().zip(data).map(|(into, byte)| *into = *byte).count()
     }
 
-    /// Makes everything written so far part of the flush that begins. Later writes wait for the next.
+    /// Assigns everything that was written so far to a new flush. Later writes wait for the next
+    /// one.
     pub fn begin_flush(&mut self) {
         match self.flushing.is_empty() {
             true => self.flushing = std::mem::take(&mut self.written),
@@ -133,8 +130,10 @@ impl DirtyData {
         (self.closed, self.recent) = (self.appended.len(), 0);
     }
 
-    /// What the current flush stores next. Ranges go first: they may determine where the file ends.
+    /// The next batch of the current flush. Ranges go before appends, because they may determine
+    /// where the file ends.
     pub fn next_batch(&self) -> Option<WriteTarget> {
+        debug_assert!(self.closed <= self.appended.len(), "closed more chunks than there are");
         if self.flushing.is_empty() {
             let chunk = self.appended.front().filter(|_| self.closed > 0)?;
             return Some(WriteTarget::End(chunk.len() as u64));
@@ -153,15 +152,15 @@ impl DirtyData {
         self.appended.front().map(Vec::as_slice)
     }
 
-    /// A range was stored.
+    /// Marks a range as stored.
     pub fn confirm_range(&mut self, range: Range<u64>) {
         self.flushing.remove(range);
         self.set_failure(self.failure);
     }
 
-    /// The first appended chunk was stored; returns it.
+    /// Removes and returns the first appended chunk, which has been stored.
     pub fn confirm_append(&mut self) -> Option<Vec<u8>> {
-        debug_assert!(self.closed > 0, "confirmed an append that no flush had taken on");
+        debug_assert!(self.closed > 0, "confirmed an append that belongs to no flush");
         let chunk = self.appended.pop_front()?;
         self.closed = self.closed.saturating_sub(1);
         self.appended_len -= chunk.len() as u64;
@@ -169,7 +168,8 @@ impl DirtyData {
         Some(chunk)
     }
 
-    /// Drops the ranges from an offset on, and optionally all appends; returns whether there were any.
+    /// Drops the ranges from an offset on, and optionally all appends. Returns whether anything was
+    /// dropped.
     pub fn truncate(&mut self, len: u64, appends_too: bool) -> bool {
         let has_dropped = self.end() > len || (appends_too && self.appended_len > 0);
         self.written.remove(len..u64::MAX);
@@ -181,7 +181,7 @@ impl DirtyData {
         has_dropped
     }
 
-    /// Gives up all data, for a reason that [`check`](Self::check) reports from now on.
+    /// Discards all data. [`check`](Self::check) reports the reason from now on.
     pub fn discard(&mut self, why: FileError) {
         *self = Self { generation: self.generation + 1, discarded: Some(why), ..Self::default() };
     }

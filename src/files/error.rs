@@ -1,6 +1,6 @@
-//! Why something cannot be done with a file.
+//! The errors of file operations.
 
-/// Why something cannot be done with a file.
+/// The messages follow `strerror`; the caller adds the path.
 #[derive(
     rkyv::Archive,
     rkyv::Serialize,
@@ -13,50 +13,38 @@
     thiserror::Error,
 )]
 pub enum FileError {
-    /// There is none.
-    #[error("there is no such file or folder")]
+    #[error("no such file or directory")]
     Missing,
-    /// There is one.
-    #[error("there is one already")]
+    #[error("already exists")]
     Exists,
-    /// It is a folder.
-    #[error("it is a folder")]
+    #[error("is a directory")]
     IsFolder,
-    /// It is not a folder.
-    #[error("it is not a folder")]
+    #[error("not a directory")]
     NoFolder,
-    /// The folder is not empty.
-    #[error("the folder is not empty")]
+    #[error("directory not empty")]
     NotEmpty,
-    /// No room.
-    #[error("there is no room")]
+    #[error("no space left")]
     Full,
-    /// The user's quota is used up.
-    #[error("the user's quota is used up")]
+    #[error("the user's storage quota is exhausted")]
     Quota,
-    /// Longer than a file can be.
-    #[error("it is longer than a file can be")]
+    #[error("file too large")]
     TooBig,
-    /// The name or path cannot be.
-    #[error("it cannot be")]
+    #[error("invalid path or argument")]
     Invalid,
-    /// A part of the path is too long.
-    #[error("the name is too long")]
+    #[error("file name too long")]
     NameTooLong,
-    /// Too many links, one leading to the next.
-    #[error("too many links lead from one to the next")]
+    #[error("too many levels of symbolic links")]
     Loop,
-    /// It is outside of the folder that came with the job, and the command line does not name it.
-    #[error("it is outside of the working directory")]
+    /// The path is outside the directory that was uploaded with the job, and the command line does
+    /// not name it.
+    #[error("outside the job's working directory")]
     Outside,
-    /// Somebody else has locked it.
-    #[error("somebody else has locked it")]
+    #[error("locked by another owner")]
     Locked,
-    /// It may not be done.
-    #[error("it is not allowed")]
+    #[error("operation not permitted")]
     Denied,
-    /// Nobody who keeps the files answers.
-    #[error("the nodes that keep the files do not answer")]
+    /// After a change fails with this error, its outcome is indeterminate.
+    #[error("the nodes that store the files are unavailable")]
     Unavailable,
     /// The node lost its session while it held a file lock, and another node released the lock.
     #[error("a file lock was lost while this node was unreachable")]

@@ -1,17 +1,15 @@
-//! Where the bytes of a file are: what was written last at a place counts. Pure.
+//! Maps the ranges of a file to where their data is stored. The last write to a range wins. Pure.
 
 use std::collections::BTreeMap;
 
 use super::change::ByteSource;
 
-/// Bytes of a file that are in one place.
+/// A range of a file whose data is stored contiguously.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FileExtent {
-    /// From here in the file.
+    /// The offset in the file.
     pub off: u64,
-    /// So many.
     pub len: u64,
-    /// Where they are.
     pub from: ByteSource,
 }
 
@@ -21,7 +19,7 @@ impl FileExtent {
         self.off + self.len
     }
 
-    /// What of it lies within a range.
+    /// The part of the extent that lies within a range.
     pub(super) fn cut(&self, start: u64, end: u64) -> Self {
         let (start, end) = (self.off.max(start), self.end().min(end));
         Self { off: start, len: end - start, from: self.from.skip(start - self.off) }
@@ -37,11 +35,10 @@ impl FileExtent {
     }
 }
 
-/// The extents of a file; a byte in no extent is zero. Each change costs the logarithm of the number
-/// of extents, plus the extents that it removes.
+/// The extents of a file; a byte in no extent is zero. A change takes logarithmic time in the
+/// number of extents, plus the time for the extents that it removes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FileExtents {
-    /// How long the file is.
     pub size: u64,
     /// The extent with the highest offset. Most files have no other, and so need no allocation.
     last: Option<FileExtent>,
@@ -50,7 +47,7 @@ pub struct FileExtents {
 }
 
 impl FileExtents {
-    /// Zeros.
+    /// A file that is one hole.
     pub fn of_size(size: u64) -> Self {
         Self { size, ..Self::default() }
     }
@@ -65,7 +62,7 @@ impl FileExtents {
         self.rest.values().copied().chain(self.last)
     }
 
-    /// What lies within a range, in order.
+    /// The extents within a range, clipped to it, in order.
     pub fn within(&self, start: u64, end: u64) -> impl Iterator<Item = FileExtent> + '_ {
         let first = self.rest.range(..=start).next_back().map_or(start, |(off, _)| *off);
         let parts = self.rest.range(first..).map(|(_, part)| *part).chain(self.last);
@@ -83,14 +80,18 @@ impl FileExtents {
         }
     }
 
-    /// Sets the length, and passes everything that is cut off to `removed`.
+    /// Sets the length, and passes everything that is truncated to `removed`.
     pub fn resize(&mut self, len: u64, removed: impl FnMut(FileExtent)) {
         if len < std::mem::replace(&mut self.size, len) {
             self.replace(len, u64::MAX, None, removed);
         }
+        debug_assert!(
+            self.last.is_none_or(|last| last.end() <= len),
+            "an extent outlived truncation"
+        );
     }
 
-    /// Puts an extent, or a hole, in place of a range.
+    /// Replaces a range with an extent, or with a hole.
     fn replace(
         &mut self,
         start: u64,
@@ -140,7 +141,7 @@ mod tests {
 
     use super::*;
 
-    /// Writes and cuts at random places; each byte must come from the write that was there last.
+    /// Writes and truncates at random offsets, and compares the result with a model.
     #[test]
     fn what_was_written_last_at_a_place_counts() {
         const LEN: u64 = 80;

@@ -11,11 +11,10 @@ use super::copy::CopiedBytes;
 use super::error::FileError;
 use super::tree::{EntryKind, TreeEntry};
 
-/// A file that is or was open here. While anyone but its mount holds it, the file counts as open.
+/// A file that is or was open on this node. It counts as open while anything other than its mount
+/// holds a reference.
 pub struct FileCopy {
-    /// The file's inode number.
     pub number: Inode,
-    /// Its cached and unflushed bytes.
     pub(super) bytes: Mutex<CopiedBytes>,
     /// Held during a flush or a truncation.
     pub(super) flushing: Arc<AsyncMutex<()>>,
@@ -32,32 +31,24 @@ pub struct FileWriter {
     generation: u64,
 }
 
-/// What an entry is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FileKind {
-    /// A folder.
     Folder,
-    /// A file.
     File,
-    /// A symbolic link.
     Link,
 }
 
-/// What is known of an entry.
+/// The result of `stat`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FileAbout {
-    /// Its number.
     pub number: Inode,
-    /// What it is.
     pub kind: FileKind,
-    /// How long it is: a link as long as its target.
+    /// For a symbolic link, the length of its target.
     pub size: u64,
-    /// Times, names, who may do what.
     pub facts: EntryFacts,
 }
 
 impl FileAbout {
-    /// Of an entry of a tree.
     pub fn of(number: Inode, entry: &TreeEntry) -> Self {
         let (kind, size) = match &entry.kind {
             EntryKind::Folder(_) => (FileKind::Folder, 0),
@@ -67,7 +58,7 @@ impl FileAbout {
         Self { number, kind, size, facts: entry.facts }
     }
 
-    /// With what is only here.
+    /// Adds the effects of this node's unflushed writes.
     pub(super) fn see(&mut self, copy: &CopiedBytes) {
         self.size = copy.len();
         if let Some(modified) = copy.modified() {
@@ -78,18 +69,15 @@ impl FileAbout {
 }
 
 impl FileCopy {
-    /// Of a file, with these bytes.
     pub(super) fn new(number: Inode, bytes: CopiedBytes) -> Self {
         let (bytes, flushing) = (Mutex::new(bytes), Arc::default());
         Self { number, bytes, flushing, idle: AtomicU32::new(0), writers: AtomicUsize::new(0) }
     }
 
-    /// How long the file is.
     pub fn len(&self) -> u64 {
         self.bytes.lock().len()
     }
 
-    /// Whether it has no bytes.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -99,7 +87,7 @@ impl FileCopy {
         !self.bytes.lock().dirty.is_empty()
     }
 
-    /// Reads from an offset if that needs no I/O; returns the number of bytes.
+    /// The fast path of a read: returns the number of bytes, or `None` if I/O is needed.
     pub fn read_here(&self, at: u64, into: &mut [u8]) -> Option<usize> {
         let bytes = self.bytes.lock();
         let end = at.saturating_add(into.len() as u64);
@@ -124,8 +112,8 @@ impl FileWriter {
         self.copy.bytes.lock().dirty.check(self.generation)
     }
 
-    /// The writer has stopped waiting for a flush and reported this error, so its data must not
-    /// appear later.
+    /// Call when the writer has stopped waiting for a flush and has reported this error, so that
+    /// its data is discarded instead of appearing later.
     pub fn give_up(&self, why: FileError) {
         self.copy.bytes.lock().dirty.set_failure(Some(why));
     }

@@ -12,14 +12,16 @@ use super::file::FileCopy;
 use super::mount::TreeMount;
 use super::tree::FileTree;
 
-/// Most bytes of overwritten ranges that go into the log; more become a piece.
+/// Overwritten data up to this size is stored in the log, and larger data in a piece.
 const MAX_INLINE: u64 = 64 << 10;
-/// The same for appends, which are flushed in smaller portions: a piece costs a second round trip.
+/// The limit for appends, which are flushed in smaller batches. It is higher because a piece costs
+/// a second round trip.
 const MAX_INLINE_APPEND: u64 = 256 << 10;
 
 impl TreeMount {
     /// Stores everything that was written to a file on this node before the call. On an error the
-    /// data stays dirty, and a later flush tries again. Cancelling the call does not stop the flush.
+    /// data stays dirty, and a later flush tries again. Cancelling the call does not stop the
+    /// flush.
     pub async fn send_file(self: &Arc<Self>, file: &Arc<FileCopy>) -> Result<(), FileError> {
         let generation = {
             let bytes = file.bytes.lock();
@@ -53,7 +55,7 @@ impl TreeMount {
         Ok(())
     }
 
-    /// One flush, by the holder of the file's `flushing` lock.
+    /// Runs one flush while holding the file's `flushing` lock.
     pub(super) async fn flush(
         self: Arc<Self>,
         file: Arc<FileCopy>,
@@ -63,6 +65,7 @@ impl TreeMount {
     }
 
     pub(super) async fn flush_locked(&self, file: &Arc<FileCopy>) -> Result<(), FileError> {
+        debug_assert!(file.flushing.try_lock().is_err(), "the caller holds the flush lock");
         let generation = file.bytes.lock().dirty.generation();
         let result = self.store_batches(file, generation).await;
         let mut bytes = file.bytes.lock();

@@ -1,4 +1,4 @@
-//! The names in a folder. Pure.
+//! The entries of a directory. Pure.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -6,53 +6,48 @@ use std::sync::Arc;
 
 use super::change::Inode;
 
-/// What a folder has: by name, and in an order that lasts while names come and go.
+/// The entries of a directory, indexed by name and by position. Positions are stable while other
+/// entries are added and removed, so they can serve as `readdir` cookies.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FolderNames {
-    /// The folder above.
     pub parent: Inode,
     by_name: BTreeMap<Arc<str>, u64>,
     in_order: BTreeMap<u64, (Arc<str>, Inode)>,
 }
 
 impl FolderNames {
-    /// Empty, in this folder.
     pub fn new(parent: Inode) -> Self {
         Self { parent, ..Self::default() }
     }
 
-    /// The entry of this name.
     pub fn get(&self, name: &str) -> Option<Inode> {
         let (_, entry) = self.in_order.get(self.by_name.get(name)?)?;
         Some(*entry)
     }
 
-    /// How many names there are.
     pub fn len(&self) -> usize {
         self.by_name.len()
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.by_name.is_empty()
     }
 
     /// Adds a name after all others. A name that is replaced keeps its position, so that a program
-    /// that rewrites each file while it reads the directory comes to an end.
+    /// that rewrites each file while it reads the directory terminates.
     pub fn add(&mut self, name: &str, entry: Inode) {
         let last = || self.in_order.last_key_value().map_or(1, |(place, _)| place + 1);
         let place = self.by_name.get(name).copied().unwrap_or_else(last);
         self.put(place, name, entry);
     }
 
-    /// Adds a name at its place in the order.
+    /// Adds a name at a given position.
     pub fn put(&mut self, place: u64, name: &str, entry: Inode) {
         let name: Arc<str> = name.into();
         self.by_name.insert(name.clone(), place);
         self.in_order.insert(place, (name, entry));
     }
 
-    /// Removes a name.
     pub fn remove(&mut self, name: &str) -> Option<Inode> {
         let place = self.by_name.remove(name)?;
         self.in_order.remove(&place).map(|(_, entry)| entry)
@@ -64,7 +59,7 @@ impl FolderNames {
         rest.filter_map(|(name, place)| Some((name, self.in_order.get(place)?.1)))
     }
 
-    /// Names behind this place in the order, with the place of each.
+    /// The entries after a position, each with its own position.
     pub fn after(&self, place: u64) -> impl Iterator<Item = (u64, &Arc<str>, Inode)> + '_ {
         let rest = self.in_order.range((Excluded(place), Unbounded));
         rest.map(|(place, (name, entry))| (*place, name, *entry))

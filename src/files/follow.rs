@@ -1,4 +1,4 @@
-//! Reads the log of a tree, and does what it says. Pure.
+//! Replays the log of a tree. Pure.
 
 use std::sync::Arc;
 
@@ -8,39 +8,40 @@ use super::change::{ROOT, TreeChange, TreeRecord, WANTED};
 use super::tree::{FileTree, TreeEffects};
 use crate::wire::MalformedMessage;
 
-/// A tree as of some place in its log.
+/// A tree as of some position in its log.
 #[derive(Debug, Default)]
 pub struct FollowedTree {
-    /// The tree. Compaction shares it while the log is sealed, when nothing changes it.
+    /// Compaction shares the tree while the log is sealed, when nothing can change it.
     pub tree: Arc<FileTree>,
     /// The log that the extents of `tree` refer to.
     log: u64,
-    /// The tree that is being read from an image. It replaces `tree` only when it is complete.
+    /// The tree that is being restored from a snapshot. It replaces `tree` only when it is
+    /// complete.
     incoming: Option<FileTree>,
-    /// Records between `tree` and `incoming` were not read.
+    /// Records between `tree` and `restoring` were not read.
     skipped: bool,
-    /// Where the log begins that is being read.
+    /// The starting position of the log that is being read, which is also its id.
     reading: u64,
-    /// The place up to which it was read.
+    /// The position after the last complete record.
     end: u64,
-    /// The begin of a record of which the rest is not here yet.
+    /// The beginning of an incomplete record.
     rest: BytesMut,
-    /// How long the image is with which the log begins.
+    /// The size of the snapshot with which the log begins.
     image: u64,
-    /// The number of entries in that image.
+    /// The number of entries in that snapshot.
     image_entries: usize,
     /// The log is sealed: the next one begins at `end`.
     sealed: bool,
-    /// More than notes of who waits for late files was changed since somebody asked.
+    /// Something other than lazy upload requests has changed since the last
+    /// [`take_changed`](Self::take_changed).
     changed: bool,
 }
 
-/// One step in following a log.
 #[derive(Debug)]
 pub enum FollowedStep {
     /// A record of changes was applied.
     Record(FollowedRecord),
-    /// The tree was replaced by the one in an image.
+    /// The tree was replaced by a snapshot.
     Restored {
         /// Changes were missed, so anything cached may be out of date.
         skipped: bool,
@@ -49,17 +50,14 @@ pub enum FollowedStep {
     },
 }
 
-/// What a record did.
 #[derive(Debug)]
 pub struct FollowedRecord {
-    /// Who made it knows it by this.
     pub id: u64,
-    /// What came of it.
     pub effects: TreeEffects,
 }
 
 impl FollowedTree {
-    /// Where the log begins that is to be read next, and from which offset on.
+    /// The log to read next, and the offset in it.
     pub fn next(&self) -> (u64, u64) {
         match self.sealed {
             true => (self.end, 0),
@@ -67,12 +65,12 @@ impl FollowedTree {
         }
     }
 
-    /// The log that is sealed, if that is so: what is to be read next may not be there yet.
+    /// The current log, if it is sealed. Its successor may not exist yet.
     pub fn sealed(&self) -> Option<u64> {
         self.sealed.then_some(self.reading)
     }
 
-    /// The log in which the bytes of [`ByteSource::Log`](super::change::ByteSource::Log) are.
+    /// The log to which [`ByteSource::Log`](super::change::ByteSource::Log) refers.
     pub fn log(&self) -> u64 {
         self.log
     }
@@ -82,37 +80,40 @@ impl FollowedTree {
         self.end
     }
 
-    /// Whether the tree is that of an earlier log, because an image is still being read.
+    /// Whether the tree is still that of an earlier log, because a snapshot is being read.
     pub fn is_restoring(&self) -> bool {
         self.incoming.is_some()
     }
 
-    /// Whether more than notes of who waits for late files was changed since this was asked last.
+    /// Whether anything other than lazy upload requests has changed since the last call.
     pub fn was_changed(&mut self) -> bool {
         std::mem::take(&mut self.changed)
     }
 
-    /// How long the image is with which the log begins, and how long all of it.
+    /// The size of the log's snapshot, and the size of the whole log.
     pub fn sizes(&self) -> (u64, u64) {
         (self.image, self.end - self.reading)
     }
 
-    /// An estimate of the bytes of the image that describe entries which have been removed since.
+    /// An estimate of the bytes of the snapshot that describe entries which have since been
+    /// removed.
     pub fn stale_image(&self) -> u64 {
         let removed = self.image_entries.saturating_sub(self.tree.len()) as u64;
         (self.image * removed).checked_div(self.image_entries as u64).unwrap_or(0)
     }
 
-    /// Applies the next record in `bytes`, which continue the log at [`next`](Self::next), and
-    /// advances `bytes` past it. Returns `None` when no whole record is left or the log is sealed.
+    /// Applies the next record in `bytes`, which continue the log at
+    /// [`next_read`](Self::next_read), and advances `bytes` past it. Returns `None` when no
+    /// complete record is left or the log is sealed.
     pub fn step(&mut self, bytes: &mut Bytes) -> Result<Option<FollowedStep>, MalformedMessage> {
         if bytes.is_empty() {
             return Ok(None);
         }
         if self.sealed {
+            debug_assert!(self.rest.is_empty(), "bytes after a seal are dropped");
             (self.reading, self.sealed, self.image) = (self.end, false, 0);
         }
-        // Mostly whole records come.
+        // Usually the input consists of whole records, and nothing is copied.
         if !self.rest.is_empty() {
             self.rest.extend_from_slice(bytes);
             *bytes = std::mem::take(&mut self.rest).freeze();
@@ -148,15 +149,17 @@ impl FollowedTree {
         Ok(None)
     }
 
-    /// Switches to the tree of the image that was read, if there is one. An image is stored
-    /// atomically, so it is complete once the log was read up to any length that it has had.
+    /// Switches to the tree that was restored from a snapshot, if there is one. A snapshot is
+    /// stored atomically, so it is complete once the log has been read up to any length that it
+    /// ever had.
     pub fn finish_image(&mut self) -> Option<FollowedStep> {
         let old = std::mem::replace(&mut self.tree, Arc::new(self.incoming.take()?));
         (self.log, self.image_entries) = (self.reading, self.tree.len());
         Some(FollowedStep::Restored { skipped: std::mem::take(&mut self.skipped), old })
     }
 
-    /// Starts over with another log. The present tree stays visible until that log's image is read.
+    /// Starts over with another log. The current tree stays visible until that log's snapshot has
+    /// been read.
     pub fn begin(&mut self, reading: u64) {
         let (tree, log) = (self.tree.clone(), self.log);
         let incoming = Some(FileTree::default());
@@ -165,7 +168,7 @@ impl FollowedTree {
     }
 }
 
-/// Whether changes only say who waits for parts of late files, or does not any more.
+/// Whether the changes only add or remove requests for parts of lazily uploaded files.
 fn are_notes(tree: &FileTree, changes: &[TreeChange]) -> bool {
     let notes = tree.child(ROOT, WANTED).ok();
     notes.is_some()

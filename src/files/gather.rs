@@ -12,7 +12,6 @@ use super::nearby;
 /// Extents whose sources are at most this far apart share a request: the bytes between them cost
 /// less than another round trip.
 const MAX_GAP: u64 = 16 << 10;
-/// A request grows up to this many bytes.
 const MAX_RUN: u64 = 1 << 20;
 /// Requests in flight for one caller.
 const PARALLEL: usize = 8;
@@ -25,8 +24,8 @@ struct SourceRun {
 }
 
 impl TreeMount {
-    /// Copies the data of each extent to its offset in `into`. Returns false if some of it has been
-    /// deleted, which means that the tree has changed since the extents were looked up.
+    /// Copies the data of each extent to its offset in `buffer`. Returns false if some of it has
+    /// been deleted, which means that the tree has changed since the extents were looked up.
     pub(super) async fn gather(
         &self,
         parts: Vec<(usize, FileExtent)>,
@@ -53,7 +52,7 @@ impl TreeMount {
         Ok(true)
     }
 
-    /// Fetches bytes from where they are; whether they are there.
+    /// Fills `buffer` from one source. Returns false if the data has been deleted.
     pub(super) async fn fetch_part(
         &self,
         from: ByteSource,
@@ -80,7 +79,7 @@ impl TreeMount {
         Ok(true)
     }
 
-    /// At most so many bytes from a place on.
+    /// Fetches up to `max` bytes with one request.
     async fn fetch_from(&self, place: ByteSource, log: u64, most: u64) -> Result<Bytes, FileError> {
         let keeper = self.keeper()?;
         match place {
@@ -91,7 +90,7 @@ impl TreeMount {
         }
     }
 
-    /// The same of a short file, perhaps with those behind it.
+    /// Fetches a small range through the read-ahead cache.
     async fn fetch_short(
         &self,
         place: ByteSource,

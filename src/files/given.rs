@@ -1,4 +1,5 @@
-//! Parts of late files that are contents which a job of the same user had before.
+//! Resolves parts of lazily uploaded files through the user's content cache, which holds data that
+//! earlier jobs uploaded.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,26 +11,23 @@ use super::change::PieceId;
 use super::error::FileError;
 use super::log::GivenContents;
 
-/// The contents of a user that the parts of a job's files may be.
+/// The parts of one job's files that are known to be in the content cache.
 pub struct GivenParts {
-    /// Those contents.
     pub contents: Arc<dyn GivenContents>,
-    /// By which names parts are read: of those that were read here.
+    /// The name in the content cache of each part that this node has read.
     known: Mutex<HashMap<PieceId, Arc<str>>>,
 }
 
 impl GivenParts {
-    /// Of a job of which nothing was read yet.
     pub fn new(contents: Arc<dyn GivenContents>) -> Self {
         Self { contents, known: Mutex::default() }
     }
 
-    /// A part is the contents with this name.
     pub fn know(&self, piece: PieceId, name: &str) {
         self.known.lock().insert(piece, name.into());
     }
 
-    /// Bytes of a part, if it is known which contents that is, and they are still there.
+    /// Fails with [`FileError::NotFound`] if the part's name is unknown or its content has expired.
     pub async fn read(&self, piece: PieceId, at: u64, most: u64) -> Result<Bytes, FileError> {
         let name = self.known.lock().get(&piece).cloned().ok_or(FileError::Missing)?;
         let found = self.contents.read(&name, at, most).await;

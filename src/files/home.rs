@@ -1,11 +1,12 @@
-//! The folder of the user's machine in which a rank works, for paths that lead out of it. Pure.
+//! The paths on the client's machine that a job knows about, which decide how ranks resolve paths
+//! that lead out of the working directory. Pure.
 
 use crate::wire::bundle;
 
-/// Most paths outside that are heeded: a command line names few.
+/// Further paths are ignored; a command line names only a few.
 const MOST: usize = 1000;
 
-/// The user's folder, and the names under which the ranks find files outside of it.
+/// The client's working directory, and the paths outside it that the command line names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Home {
     folder: Vec<String>,
@@ -21,7 +22,7 @@ fn is_below(path: &str, folder: &str) -> bool {
 }
 
 impl Home {
-    /// What [`bundle::HOME`] says.
+    /// Parses the [`bundle::HOME`] member of a bundle.
     pub fn of(content: &[u8]) -> Option<Self> {
         let mut texts = bundle::texts(content).filter_map(bundle::normal);
         let folder = parts(&texts.next()?).map(str::to_owned).collect();
@@ -29,13 +30,14 @@ impl Home {
         Some(Self { folder, named: named.collect() })
     }
 
-    /// Its whole path; empty if that is the root.
+    /// The absolute path of the working directory; empty if it is the root.
     pub fn path(&self) -> String {
         self.folder.iter().map(|part| format!("/{part}")).collect()
     }
 
-    /// Whether a path of the first folder was a whole one, from which an older libc took the slash: else it is
-    /// one in the user's folder. `is_there` tells of whole paths.
+    /// An older libc strips the leading slash from absolute paths, which makes them look relative
+    /// to the working directory. This guesses whether `path` was absolute. `exists` takes absolute
+    /// paths.
     pub fn is_whole(&self, path: &str, is_there: impl Fn(&str) -> bool) -> bool {
         let mut within: Vec<&str> = self.folder.iter().map(String::as_str).collect();
         walk(&mut within, path);
@@ -57,32 +59,33 @@ impl Home {
         }
     }
 
-    /// Whether a path is in the user's folder.
+    /// Whether an absolute path is in the working directory.
     fn has(&self, whole: &[&str]) -> bool {
         let folder = &self.folder;
         whole.len() >= folder.len() && folder.iter().zip(whole).all(|(a, b)| a == b)
     }
 
-    /// Whether of this folder, given by its whole path, only a part went with the job. Programs have their
-    /// temporary files in `/tmp`, which is theirs, though the user's folder may itself be in it.
+    /// Whether only a part of this directory, given by its absolute path, was uploaded with the
+    /// job. `/tmp` is exempt even if it contains the working directory, because programs create
+    /// temporary files there.
     pub fn is_partial(&self, folder: &str) -> bool {
         let parts: Vec<&str> = parts(folder).collect();
         let is_above = folder.is_empty() || folder == "/" || self.is_above(folder);
         is_above && !self.has(&parts) && !self.names(folder) && folder != "/tmp"
     }
 
-    /// The folders of what the command line names outside: something may be made there.
+    /// The parent directories of the named paths, in which ranks may create files.
     pub fn around(&self) -> impl Iterator<Item = &str> {
         self.named.iter().filter_map(|path| Some(path.rsplit_once('/')?.0))
     }
 
-    /// Whether the command line names this path outside, or what it begins with: programs add endings
+    /// Whether the command line names this path or a prefix of it. Programs often append a suffix
     /// to the names that they are given.
     pub fn names(&self, path: &str) -> bool {
         self.named.iter().any(|named| path.starts_with(named))
     }
 
-    /// Whether a path outside is that of a folder which something known is in.
+    /// Whether a directory is an ancestor of the working directory or of a named path.
     fn is_above(&self, path: &str) -> bool {
         let folder = format!("/{}", self.folder.join("/"));
         is_below(&folder, path) || self.named.iter().any(|named| is_below(named, path))

@@ -1,6 +1,6 @@
-//! The folder in which an MPI job works: what went with the job is there, and what its ranks did to it comes
-//! back. The tree is that of the user's machine, as far as anything of that is known: the folder has its
-//! own path in it.
+//! The working directory of an MPI job: populates it from the job's input bundle, and collects the
+//! changes that the ranks made. The tree mirrors the known part of the client's file system, so the
+//! working directory has the same absolute path as on the client.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -18,61 +18,55 @@ use super::tree::{EntryKind, FileTree};
 use crate::wire::bundle::{self, BundleMember, LateFile};
 use crate::wire::late::LatePacks;
 
-/// Changes that are made at once.
 const AT_ONCE: usize = 1_000;
-/// Longest file whose bytes go together with those of others.
+/// Files up to this size are stored inline, in a record that they share with other files.
 const MAX_TOGETHER: usize = 64 << 10;
-/// What the name of a part takes in a record, at most.
+/// An upper bound on the bytes that the reference to one part takes in a record.
 const PART_COST: usize = 64;
-/// Who may do what with folders.
 const FOLDER_MODE: u32 = 0o755;
 
-/// The folder of a job.
 #[derive(Clone)]
 pub struct JobFolder {
-    /// The tree that it is in.
     pub mount: Arc<TreeMount>,
-    /// The working directory of the ranks.
     pub folder: Inode,
-    /// Where that is on the user's machine, if it is known.
+    /// `None` if the client sent no paths.
     pub home: Option<Home>,
 }
 
-/// What goes with a job.
+/// The parsed input of a job.
 pub struct JobInput {
-    /// Files, folders and links, by their paths in the bundle.
+    /// Files, directories and symbolic links, with their paths in the bundle.
     members: Vec<BundleMember>,
-    /// Files whose bytes come when a rank reads them.
+    /// Files that are uploaded when a rank reads them.
     late: Vec<LateFile>,
-    /// Short ones of them come together.
+    /// Small lazy files are uploaded in packs.
     together: bool,
-    /// Where the folder is on the user's machine.
     pub home: Option<Home>,
-    /// Whoever started it wants to hear what was removed, and an output beside files.
+    /// The client also wants removed paths and empty directories, and wants files even if there is
+    /// a call output.
     pub tells_all: bool,
-    /// What rank 0 reads as stdin, and as its input.
+    /// Rank 0's stdin, which is also its call input.
     pub stdin: Bytes,
     /// The environment of all ranks, each as `NAME=value`.
     pub environment: Vec<String>,
 }
 
-/// What the ranks of a job did to its files.
+/// The changes that the ranks of a job made to its files.
 #[derive(Debug, Default)]
 pub struct JobResults {
-    /// As a bundle; empty if that is nothing.
+    /// The result bundle; empty if there is nothing to return.
     pub output: Bytes,
-    /// The files for which there was no room in it.
+    /// The files that did not fit in the bundle.
     pub left_out: Vec<String>,
-    /// How many files and links they wrote.
+    /// The number of files and symbolic links that were written.
     pub written: usize,
 }
 
-/// What a tree had at some moment: of each path the entry, the place of the last change of its content, and who
-/// may do what with it.
+/// The inode, content version and mode of every path in a tree at one point in time.
 pub type TreeListing = BTreeMap<String, (Inode, u64, u32)>;
 
 impl JobInput {
-    /// Reads the input of a job: a bundle, or plain bytes.
+    /// Parses the input of a job, which is a bundle or else plain stdin.
     pub fn of(input: &Bytes) -> Result<Self, &'static str> {
         let mut read = Self {
             members: Vec::new(),
@@ -95,30 +89,30 @@ impl JobInput {
                 bundle::HOME => read.home = read.home.or(Home::of(&member.content)),
                 bundle::OUTPUT => read.tells_all = true,
                 bundle::LATE => {
-                    read.late =
-                        bundle::late_files(&member.content).ok_or("it names no late files")?;
+                    read.late = bundle::late_files(&member.content)
+                        .ok_or("the list of lazily uploaded files is malformed")?;
                     read.together = read.late.pop_if(|last| *last == bundle::together()).is_some();
                 }
                 _ => read.members.push(member),
             }
         }
         if read.members.len() + read.late.len() > bundle::MAX_GIVEN {
-            return Err("it has too many files");
+            return Err("the bundle has too many files");
         }
         Ok(read)
     }
 
-    /// Whether the job begins with an empty tree, of which nothing is known.
+    /// Whether the job has neither files nor client paths.
     pub fn is_plain(&self) -> bool {
         self.is_empty() && self.home.is_none()
     }
 
-    /// Whether nothing is to be put into the tree.
+    /// Whether the job has no files.
     pub fn is_empty(&self) -> bool {
         self.members.is_empty() && self.late.is_empty()
     }
 
-    /// Puts what goes with the job into an empty tree that nobody else uses yet.
+    /// Writes the input to an empty tree that is not in use yet.
     pub async fn put(&self, mount: Arc<TreeMount>) -> Result<JobFolder, FileError> {
         mount.refresh().await?;
         let mut filler = TreeFiller::new(&mount);
@@ -144,7 +138,7 @@ impl JobInput {
                 filler.send().await?;
             }
         }
-        // Bytes of a tree that nobody else sees are in memory from the beginning.
+        // A private tree has all its data in memory from the start.
         if !self.late.is_empty() && !mount.is_private() {
             filler.folder(&format!("/{WANTED}"));
             let mut packs = LatePacks::default();
@@ -169,18 +163,19 @@ impl JobInput {
     }
 }
 
-/// Fills a tree by few records: it knows which numbers entries will get, since nobody else makes any.
+/// Populates a tree with few records. It is the only writer, so it can predict the inode of each
+/// entry instead of waiting for the result.
 struct TreeFiller<'a> {
     mount: &'a Arc<TreeMount>,
-    /// Folders and files that are there, or will be, by their whole paths.
+    /// The inodes of the committed and pending entries, by absolute path.
     made: HashMap<String, Inode>,
     next: Inode,
     changes: Vec<TreeChange>,
-    /// The numbers that those must get which make something.
+    /// For each pending change that creates an entry, the predicted inode.
     expected: Vec<Option<Inode>>,
     beside: Vec<Bytes>,
     size: usize,
-    /// Files with bytes that are no part of the record.
+    /// Files whose data is written separately, after the record.
     later: Vec<(Inode, Bytes)>,
 }
 
@@ -205,7 +200,7 @@ impl<'a> TreeFiller<'a> {
         number
     }
 
-    /// The number of a folder, which is made if it is not there.
+    /// The inode of a directory, which is created if necessary.
     fn folder(&mut self, path: &str) -> Inode {
         match self.made.get(path) {
             Some(number) => *number,
@@ -213,7 +208,7 @@ impl<'a> TreeFiller<'a> {
         }
     }
 
-    /// Makes a file or a link. A bundle may name one twice; the first one counts.
+    /// Creates a file or symbolic link. If a bundle has a path twice, the first one wins.
     fn file(&mut self, path: &str, member: &BundleMember) {
         if self.made.contains_key(path) {
             return;
@@ -233,7 +228,7 @@ impl<'a> TreeFiller<'a> {
         self.beside.push(content.clone());
     }
 
-    /// Makes a file whose bytes come late.
+    /// Creates a file whose data is uploaded lazily.
     fn late(&mut self, path: &str, parts: LateParts, file: &LateFile) {
         if self.made.contains_key(path) || file.size > MAX_PUT {
             return;
@@ -261,6 +256,7 @@ impl<'a> TreeFiller<'a> {
         let (changes, beside) =
             (std::mem::take(&mut self.changes), std::mem::take(&mut self.beside));
         let expected = std::mem::take(&mut self.expected);
+        debug_assert_eq!(changes.len(), expected.len(), "every change has an expected result");
         self.size = 0;
         if !changes.is_empty() {
             let made = self.mount.change(changes, beside, None).await?;
@@ -285,8 +281,8 @@ impl<'a> TreeFiller<'a> {
 }
 
 impl JobFolder {
-    /// The folder of a job whose tree was filled, as one of its ranks finds it. Who keeps the tree is not asked before
-    /// that is needed.
+    /// Opens the working directory in a populated tree, for a rank. Reads the log only if there is
+    /// a path to resolve.
     pub async fn open(mount: Arc<TreeMount>, home: Option<Home>) -> Result<Self, FileError> {
         let Some(path) = home.as_ref().map(Home::path) else { return Ok(Self::alone(mount)) };
         mount.refresh().await?;
@@ -294,12 +290,12 @@ impl JobFolder {
         Ok(Self { folder: mount.look(find)?, mount, home })
     }
 
-    /// The root of a tree.
+    /// Uses the root of a tree as the working directory.
     pub fn alone(mount: Arc<TreeMount>) -> Self {
         Self { mount, folder: ROOT, home: None }
     }
 
-    /// All that is in the tree, by the paths that bundles have.
+    /// Lists the whole tree, with paths as they appear in bundles.
     pub fn list(&self) -> TreeListing {
         let home = self.home.as_ref().map_or_else(String::new, Home::path);
         let mut found = TreeListing::new();
@@ -328,8 +324,9 @@ impl JobFolder {
         found
     }
 
-    /// What the ranks did since `given`, as a bundle within so many bytes. An output that one of them made by
-    /// itself is in it if somebody wants both, else it is all.
+    /// Collects the changes since `initial` in a bundle of at most `max_size` bytes. If a rank has
+    /// set a call output, the bundle includes it when the client wants full results; otherwise that
+    /// output is returned alone.
     pub async fn results(
         &self,
         given: &TreeListing,
@@ -381,14 +378,14 @@ impl JobFolder {
         Ok(JobResults { output: archive.into(), left_out, written })
     }
 
-    /// In a tree that nobody else sees, what is written is noted in the copies alone.
+    /// In a private tree, only the cache records writes.
     fn was_written(&self, file: Inode) -> bool {
         self.mount.is_private()
             && self.mount.file(file).is_ok_and(|copy| copy.bytes.lock().was_written())
     }
 
-    /// Adds a file or a link; false if there is no room for it. Folders come with what is in them, empty ones only
-    /// if somebody wants to know all.
+    /// Adds an entry to the bundle, or returns false if it does not fit. Directories are implied by
+    /// their contents, and empty ones are added only for full results.
     async fn add(
         &self,
         archive: &mut Vec<u8>,

@@ -1,6 +1,9 @@
-//! Files whose bytes stay on the machine on which a job was started until a rank reads them. Their parts are
-//! pieces that are not there yet: who misses one notes that in a folder of the tree, and whoever started the job
-//! sends it. What a user's jobs had before is not sent again: see [`GivenParts`](super::given::GivenParts).
+//! Lazy upload: the data of a job's input file stays on the client until a rank reads it.
+//!
+//! The parts of such a file are pieces that do not exist yet. A reader that misses one requests it
+//! by creating a file in a reserved directory of the tree, and the client then uploads it. Data
+//! that an earlier job of the same user uploaded is not sent again; see
+//! [`ContentCacheIndex`](super::given::ContentCacheIndex).
 
 use std::time::{Duration, Instant};
 
@@ -13,34 +16,32 @@ use super::mount::TreeMount;
 use crate::id::BlobHash;
 use crate::wire::late::{LatePart, PART, pack_of};
 
-/// How long a part may take to come.
+/// How long a reader waits for a part.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// Between two looks for it, at first and at most.
+/// The initial and the maximum interval at which a reader polls for a part.
 const LOOK: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
-/// Who may do what with a note.
 const MODE: u32 = 0o644;
-/// Instead of the length of a pack, in the name of the piece that says which of the user's contents a part is.
+/// A value of `pack_len` that marks a piece as holding the name of a part in the content cache.
 const NAMES_CONTENT: u32 = u32::MAX;
-/// Most bytes of the name of such contents.
+/// The maximum length of a name in the content cache.
 const MAX_NAME: u64 = 200;
 
-/// The bytes of a late file as [`TreeChange::Put`] names them: lengths, pieces, and places in these.
+/// The parts of a lazy file as in [`TreeChange::Put`]: the length, piece and offset of each.
 pub type LateParts = Vec<(u64, Option<(PieceId, u64)>)>;
 
-/// The piece that a part will be. No other one was made in 1970.
+/// The piece that will hold a part. The creation time 0 distinguishes it from all other pieces.
 fn piece_of(part: LatePart) -> PieceId {
     let random = u64::from(part.file) << 32 | u64::from(part.part);
-    // What holds bytes of several files stays when one of them goes.
+    // Marked as a pack if it holds several files.
     PieceId { made_ms: 0, random, pack: u32::from(pack_of(part.file).is_some()) }
 }
 
 fn part_of(piece: PieceId) -> Option<LatePart> {
-    let file = u32::try_from(piece.random >> 32).unwrap_or_default();
-    let part = u32::try_from(piece.random & u64::from(u32::MAX)).unwrap_or_default();
+    let (file, part) = ((piece.random >> 32) as u32, piece.random as u32);
     (piece.made_ms == 0).then_some(LatePart { file, part })
 }
 
-/// The parts of a late file of this length.
+/// The parts of a lazy file of this length.
 pub fn parts(file: u32, len: u64) -> LateParts {
     let parts = (0..).map(|part| (part, u64::from(part) * PART)).take_while(|(_, at)| *at < len);
     parts
@@ -48,14 +49,14 @@ pub fn parts(file: u32, len: u64) -> LateParts {
         .collect()
 }
 
-/// The only part of a file of this length that comes together with others, from a byte of theirs on.
+/// The single part of a small file that is uploaded in a pack, at the given offset.
 pub fn part_of_pack((file, at): (u32, u64), len: u64) -> LateParts {
     let part = (len, Some((piece_of(LatePart { file, part: 0 }), at)));
     if len == 0 { Vec::new() } else { vec![part] }
 }
 
 impl TreeMount {
-    /// Bytes of a piece; of one that comes late as soon as it is there.
+    /// Reads from a piece. If it is a lazy part that is still missing, requests it and waits.
     pub(super) async fn piece(
         &self,
         keeper: &dyn TreeLog,
@@ -77,11 +78,11 @@ impl TreeMount {
                 found => return found,
             }
         }
-        tracing::warn!(%part, "a part of a file that is with whoever started the job did not come");
+        tracing::warn!(%part, "timed out waiting for the client to upload a part of a file");
         Err(FileError::Unavailable)
     }
 
-    /// Bytes of a part as it came: for this job, or for one before.
+    /// Reads a lazy part that was uploaded for this job or is in the content cache.
     async fn late_piece(
         &self,
         keeper: &dyn TreeLog,
@@ -115,7 +116,8 @@ impl TreeMount {
         }
     }
 
-    /// The parts that somebody waits for, as of now. [`FileError::Missing`]: nothing comes late here.
+    /// The parts that readers are waiting for. Fails with [`FileError::NotFound`] if the tree has
+    /// no lazy files.
     pub async fn wanted(&self) -> Result<Vec<LatePart>, FileError> {
         self.refresh().await?;
         let notes = self.notes()?;
@@ -125,7 +127,8 @@ impl TreeMount {
         })
     }
 
-    /// A part has come, at most [`PART`] bytes. `keeps`: they may be kept for the user's next job.
+    /// Stores an uploaded part of at most [`PART`] bytes. With `may_cache`, it may also be kept for
+    /// the user's later jobs.
     pub async fn came(&self, part: LatePart, bytes: Bytes, keeps: bool) -> Result<(), FileError> {
         let log = self.log.as_ref().ok_or(FileError::Unavailable)?;
         self.refresh().await?;
@@ -144,7 +147,7 @@ impl TreeMount {
             };
             if !is_named {
                 match log.put(piece, vec![bytes]).await {
-                    // Somebody else was faster.
+                    // A concurrent upload may have stored it first.
                     Ok(()) | Err(FileError::Exists) => {}
                     Err(error) => return Err(error),
                 }
@@ -153,14 +156,15 @@ impl TreeMount {
         self.no_more_wanted(part).await
     }
 
-    /// Whether a part is something that a job of this user had before, and that is still there: then ranks find it.
+    /// Provides a part from the user's content cache. Returns false if the client has to upload it.
     pub async fn had(&self, part: LatePart, hash: BlobHash) -> Result<bool, FileError> {
         let log = self.log.as_ref().ok_or(FileError::Unavailable)?;
         let Some(given) = &self.given else { return Ok(false) };
         let Some(name) = given.contents.find(hash).await? else { return Ok(false) };
         self.refresh().await?;
         if !name_part(log.as_ref(), piece_of(part), name).await? {
-            // Somebody else said which contents it is. If those are gone, its bytes have to come.
+            // The part is already linked to cached content. If that has expired, it must be
+            // uploaded.
             let found = self.late_piece(log.as_ref(), (piece_of(part), 0), 1).await;
             if found == Err(FileError::Missing) {
                 return Ok(false);
@@ -174,19 +178,19 @@ impl TreeMount {
         let (folder, name) = (self.notes()?, part.to_string());
         let is_noted = self.look(|tree| tree.child(folder, &name).is_ok());
         if is_noted {
-            // Somebody else may have sent it, too.
+            // A concurrent upload may have removed the request already.
             let _ = self.change_one(TreeChange::Remove { folder, name, is_folder: false }).await;
         }
         Ok(())
     }
 }
 
-/// The piece with the name of the contents that another piece is.
+/// The piece that holds the name of a part in the content cache.
 fn name_of(piece: PieceId) -> PieceId {
     PieceId { pack: NAMES_CONTENT, ..piece }
 }
 
-/// Says which contents a part is; false if that was said before.
+/// Links a part to a name in the content cache. Returns false if it was already linked.
 async fn name_part(log: &dyn TreeLog, piece: PieceId, name: String) -> Result<bool, FileError> {
     match log.put(name_of(piece), vec![name.into()]).await {
         Ok(()) => Ok(true),

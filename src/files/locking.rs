@@ -1,5 +1,5 @@
-//! Taking locks of files, and waiting for them. A lock is a record of the log, so whoever takes one
-//! has applied every change that was made before.
+//! Acquires file locks and waits for them. A lock is a record of the log, so its holder has applied
+//! every earlier change.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -12,15 +12,15 @@ use crate::clock;
 use crate::id::{Incarnation, NodeId};
 use crate::wire::consensus::SessionId;
 
-/// Between two tries at a lock that somebody else has: at first, and at most.
+/// The initial and the maximum interval at which a waiter polls a contended lock.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
-/// How long the locks of a call that has ended are tried to be released while the log is unavailable.
+/// How long the release of a completed call's locks is retried while the log is unavailable.
 const RELEASE_TIME: Duration = Duration::from_secs(24 * 3600);
 
-/// The session of a tree that nobody else sees.
+/// The session of all locks in a private tree.
 const ALONE: SessionId = SessionId { node: NodeId(0), incarnation: Incarnation(0), opened: 0 };
 
-/// A lock that an owner on this node asks for.
+/// A request for a lock by an owner on this node.
 #[derive(Debug, Clone)]
 pub struct LockRequest {
     /// The file or directory.
@@ -36,7 +36,8 @@ pub struct LockRequest {
 }
 
 impl TreeMount {
-    /// Takes a lock, and waits for conflicting ones until a deadline. Returns the lock's session.
+    /// Acquires a lock, waiting for conflicting ones until the deadline. Returns the lock's
+    /// session.
     pub async fn lock_file(
         &self,
         request: &LockRequest,
@@ -49,7 +50,8 @@ impl TreeMount {
             if is_free {
                 let lock = self.lock_of(request)?;
                 let (owner, start, end) = (lock.owner, lock.start, lock.end);
-                // As on Linux, `flock` gives up the old lock first, so two upgrades do not deadlock.
+                // As on Linux, `flock` releases the old lock first, so that two upgrades cannot
+                // deadlock.
                 let converts = request.range == FLOCK && request.session.is_some();
                 let unlock = converts.then_some(TreeChange::Unlock { file, owner, start, end });
                 let changes = unlock.into_iter().chain([TreeChange::Lock { file, lock }]).collect();
@@ -75,13 +77,13 @@ impl TreeMount {
         }
     }
 
-    /// The conflicting lock with the lowest offset. Locks of sessions that have ended are released.
+    /// The conflicting lock with the lowest offset. Releases the locks of expired sessions.
     pub async fn conflicting_lock(
         &self,
         request: &LockRequest,
     ) -> Result<Option<FileLock>, FileError> {
         self.refresh().await?;
-        // Without a session this node has no locks to tell from those of others.
+        // Without a session this node holds no locks, so any placeholder will do.
         let wanted = self
             .lock_of(request)
             .or_else(|_| self.lock_of(&LockRequest { session: Some(ALONE), ..request.clone() }))?;
@@ -98,7 +100,7 @@ impl TreeMount {
         }
     }
 
-    /// Releases what an owner has in a range. Fails if the owner had lost its locks.
+    /// Releases an owner's locks in a range. Fails if the owner had lost its locks.
     pub async fn unlock_file(
         &self,
         file: Inode,
@@ -110,12 +112,13 @@ impl TreeMount {
         unlocked.map(drop)
     }
 
-    /// Releases all locks of an owner whose call has ended, retrying as long as its session lasts.
+    /// Releases all locks of an owner whose call has completed, retrying as long as its session
+    /// lasts.
     pub async fn release_locks(&self, owner: LockOwner) {
         let until = clock::now() + RELEASE_TIME;
         let release = TreeChange::Release { session: owner.session, owner: Some(owner.id) };
         while let Err(error) = self.change_one(release.clone()).await {
-            tracing::warn!(%error, "cannot release the file locks of a call yet");
+            tracing::warn!(%error, "failed to release the file locks of a call");
             let is_over = self.keeper().map_or(true, |log| log.is_over(owner.session));
             if is_over || clock::now() >= until {
                 break;
@@ -125,7 +128,7 @@ impl TreeMount {
         self.unlocked.notify_waiters();
     }
 
-    /// The session in which this node takes locks now.
+    /// The session in which this node currently acquires locks.
     pub fn lock_session(&self) -> Result<SessionId, FileError> {
         self.log.as_ref().map_or(Ok(ALONE), |log| log.session().ok_or(FileError::Unavailable))
     }

@@ -1,4 +1,4 @@
-//! Locks of files and of ranges of them: advisory, as `flock` and `fcntl` have them. Pure.
+//! The table of advisory file locks, with the semantics of `flock` and `fcntl`. Pure.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -10,35 +10,31 @@ use super::error::FileError;
 use crate::id::NodeId;
 use crate::wire::consensus::SessionId;
 
-/// Most locks on one file.
 const MAX_LOCKS: usize = 10_000;
 /// The offsets that `fcntl` can lock.
 pub const RECORD_LOCKS: Range<u64> = 0..1 << 63;
-/// The range that stands for `flock`. It is apart from those, because on Linux the two kinds of lock
-/// do not conflict.
+/// The range that represents a `flock` lock. It is disjoint from [`RECORD_LOCKS`], because on Linux
+/// the two kinds of lock do not conflict.
 pub const FLOCK: Range<u64> = u64::MAX - 1..u64::MAX;
 
-/// Who holds a lock: whoever has the file open, or a whole instance.
+/// The holder of a lock: an open file description, or a whole instance.
 #[derive(
     Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug,
 )]
 pub struct LockOwner {
-    /// The node's session: when it ends, so do its locks.
+    /// The locks expire with this session.
     pub session: SessionId,
-    /// Drawn on that node.
+    /// Unique on the session's node.
     pub id: u64,
 }
 
-/// A lock that is held.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct FileLock {
-    /// By whom.
     pub owner: LockOwner,
-    /// From this byte on.
     pub start: u64,
-    /// Up to this one.
+    /// Exclusive.
     pub end: u64,
-    /// Nobody else may have one there; else others may read.
+    /// True for a write lock, and false for a read lock.
     pub exclusive: bool,
 }
 
@@ -46,7 +42,7 @@ pub struct FileLock {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FileLocks {
     held: BTreeMap<Inode, Vec<FileLock>>,
-    /// For each node, the newest session whose locks were released because the session had ended.
+    /// For each node, the newest session whose locks were released because it had expired.
     evicted: BTreeMap<NodeId, SessionId>,
 }
 
@@ -70,7 +66,7 @@ impl FileLocks {
         self.held.get(&file).is_some_and(|held| held.iter().any(|lock| lock.owner == owner))
     }
 
-    /// Takes a lock in place of what its owner has in that range, and merges it with the owner's
+    /// Acquires a lock, replacing the owner's locks in that range and merging it with the owner's
     /// adjacent locks of the same type.
     pub fn lock(&mut self, file: Inode, mut wanted: FileLock) -> Result<(), FileError> {
         self.check_session(wanted.owner.session)?;
@@ -98,7 +94,7 @@ impl FileLocks {
         Ok(())
     }
 
-    /// Releases what somebody has in a range.
+    /// Releases an owner's locks in a range.
     pub fn unlock(&mut self, file: Inode, owner: LockOwner, range: Range<u64>) {
         let Some(held) = self.held.get_mut(&file) else { return };
         let mut rest = Vec::new();
@@ -126,8 +122,8 @@ impl FileLocks {
         self.remove(|of| of == owner);
     }
 
-    /// Releases the locks of a session that has ended, and of its node's earlier sessions. From then
-    /// on, [`check_session`](Self::check_session) fails for them.
+    /// Releases the locks of an expired session and of its node's earlier sessions. From then on,
+    /// [`check_session`](Self::check_session) fails for them.
     pub fn evict(&mut self, session: SessionId) {
         if self.check_session(session).is_ok() {
             self.evicted.insert(session.node, session);
@@ -157,12 +153,11 @@ impl FileLocks {
         });
     }
 
-    /// All locks, by their files.
     pub fn all(&self) -> impl Iterator<Item = (Inode, &Vec<FileLock>)> + '_ {
         self.held.iter().map(|(file, held)| (*file, held))
     }
 
-    /// Takes what [`all`](Self::all) told.
+    /// Restores the locks of a file from a snapshot.
     pub fn restore(&mut self, file: Inode, held: Vec<FileLock>) {
         self.held.insert(file, held);
     }

@@ -1,5 +1,5 @@
-//! The log of a tree, as somebody else keeps it: records in one order for all nodes, and pieces with the
-//! bytes of long files. A log that has grown long is followed by a shorter one, which begins with an image.
+//! The storage that a tree needs: a log that orders records for all nodes, and pieces that hold
+//! large file data. Compaction replaces a log with a smaller one that begins with a snapshot.
 
 use std::time::Instant;
 
@@ -11,26 +11,27 @@ use super::error::FileError;
 use crate::id::BlobHash;
 use crate::wire::consensus::SessionId;
 
-/// How long a log is, and until when nobody is told of more, if that is promised.
+/// The length of a log and, if a read lease was granted, the time at which the lease expires. No
+/// append is acknowledged before then.
 pub type WatchedLength = (u64, Option<Instant>);
 
-/// Keeps the log of one tree. Logs are named by the place at which they begin: places count on from one
-/// log to the next. Everything waits for some time at most, and then fails.
+/// Stores the logs and pieces of one tree. Positions continue from one log to the next, and a log
+/// is identified by its starting position. Every operation has a timeout.
 pub trait TreeLog: Send + Sync + 'static {
-    /// The newest log that is known; there may be a newer one, of which this one tells by its end.
+    /// The newest known log. If there is a newer one, this log ends with a seal.
     fn newest(&self) -> BoxFuture<'_, Result<u64, FileError>>;
 
-    /// How long a log is; `None` when it is not there any more.
+    /// The length of a log, or `None` if it does not exist.
     fn len(&self, log: u64) -> BoxFuture<'_, Result<Option<u64>, FileError>>;
 
-    /// The same, and until when nobody is told of more, if that is promised.
+    /// Like [`len`](Self::len), but also requests a read lease.
     fn watch(&self, log: u64) -> BoxFuture<'_, Result<Option<WatchedLength>, FileError>>;
 
-    /// Bytes of a log from an offset on: at least one, if it is that long.
+    /// Reads up to `max` bytes of a log; at least one, unless the offset is at the end.
     fn read(&self, log: u64, off: u64, most: u64) -> BoxFuture<'_, Result<Bytes, FileError>>;
 
-    /// Appends a record, which is durable then; gives its offset. `None` when the log is not there any more.
-    /// The user's quota can reject only a metered record.
+    /// Durably appends a record and returns its offset, or `None` if the log no longer exists. The
+    /// user's quota can reject only a metered record.
     fn append(
         &self,
         log: u64,
@@ -38,7 +39,7 @@ pub trait TreeLog: Send + Sync + 'static {
         is_metered: bool,
     ) -> BoxFuture<'_, Result<Option<u64>, FileError>>;
 
-    /// Atomically creates the log that follows a sealed one, and deletes the old one a little later.
+    /// Atomically creates the log that follows a sealed one, and deletes the old one after a delay.
     /// Returns false if another node has created it first.
     fn follow(
         &self,
@@ -47,37 +48,38 @@ pub trait TreeLog: Send + Sync + 'static {
         image: Vec<Bytes>,
     ) -> BoxFuture<'_, Result<bool, FileError>>;
 
-    /// Keeps the bytes of a piece, which is new.
+    /// Stores a new piece.
     fn put(&self, piece: PieceId, bytes: Vec<Bytes>) -> BoxFuture<'_, Result<(), FileError>>;
 
-    /// Bytes of a piece: at least one, if it is that long.
+    /// Reads up to `max` bytes of a piece; at least one, unless the offset is at the end.
     fn piece(&self, piece: PieceId, off: u64, most: u64)
     -> BoxFuture<'_, Result<Bytes, FileError>>;
 
     /// Deletes pieces in the background. A reader that misses one refreshes its tree.
     fn forget(&self, pieces: Vec<PieceId>);
 
-    /// This node's session, in which it takes locks; none while it has none.
+    /// This node's current session, in which it acquires locks.
     fn session(&self) -> Option<SessionId>;
 
-    /// Whether a session is over.
     fn is_over(&self, session: SessionId) -> bool;
 }
 
-/// Contents that went with jobs of one user, kept by their hashes for the jobs that come: for some hours, and only so
-/// many bytes. Other users neither find them nor learn that they are there.
+/// A per-user cache of the data that was uploaded for jobs, addressed by hash, from which later
+/// jobs can reuse it. It is bounded in size, and entries expire after some hours. Other users can
+/// neither read the entries nor detect them.
 pub trait GivenContents: Send + Sync + 'static {
-    /// Keeps bytes; gives the name by which they are read, or `None` if there is no room.
+    /// Stores data and returns its name, or `None` if the cache is full.
     fn keep(
         &self,
         hash: BlobHash,
         bytes: Bytes,
     ) -> BoxFuture<'_, Result<Option<String>, FileError>>;
 
-    /// The name of the bytes with this hash, if they are there.
+    /// The name of the data with this hash, if it is cached.
     fn find(&self, hash: BlobHash) -> BoxFuture<'_, Result<Option<String>, FileError>>;
 
-    /// Some of these bytes: at least one, if there are so many. [`FileError::Missing`]: they are gone.
+    /// Reads up to `max` bytes; at least one, unless the offset is at the end. Fails with
+    /// [`FileError::NotFound`] if the entry has expired.
     fn read<'a>(
         &'a self,
         name: &'a str,

@@ -1,36 +1,59 @@
-//! Trees of files, as functions, ranks of jobs and people use them: names, contents, links, times.
+//! File trees: the file system that functions, MPI ranks and users share.
 //!
-//! A tree is a log of changes. Each node that uses the tree reads the log and does what it says, so all have
-//! the same tree, and the order of the log decides who was first. Bytes of short files are in the log, those
-//! of long ones in pieces beside it. What a node has of a file is one copy for all that have it open there.
+//! A tree is a replicated state machine over a shared log, as in Tango. Every node that uses the
+//! tree replays the same log of changes, so the order of the log decides all races. As in a
+//! log-structured file system, data is never updated in place. Small writes are stored in the log
+//! itself, and large ones in *pieces*: immutable objects to which the log refers. A *pack* is a
+//! piece that holds the data of several files. The state stores the logs and the pieces; see
+//! [`log::TreeLog`].
 //!
-//! | file | what it decides |
+//! File data has close-to-open consistency, as in NFS. Each node has one write-back cache per file,
+//! shared by all descriptors on that node. Closing a file flushes it, and opening a file first
+//! catches up with the log. Unlike in NFS, a flush sends only the ranges that were written, appends
+//! get their offset from the log and so never overlap, and an unlinked file stays readable on all
+//! nodes.
+//!
+//! Why this is safe:
+//! - Applying a record is deterministic. A change names a directory by its inode, and is validated
+//!   when it is applied, not when it is sent. All nodes therefore compute the same tree and the
+//!   same results.
+//! - A record is retried until it is applied, and the tree ignores duplicates of its id, so it
+//!   takes effect at most once.
+//! - A piece is stored before any record refers to it (except in a lazy upload, where readers wait
+//!   for it), and is deleted only when no file does. A reader that finds data missing catches up
+//!   with the log and retries.
+//! - Data stays dirty until the record that stores it is applied, so a failed or cancelled flush
+//!   loses nothing.
+//! - Locks are records of the log too. A write under a lock carries the node's session as a fencing
+//!   token, and is rejected if another node has released that session's locks.
+//! - Compaction first seals the log, after which further records in it are ignored. Any node may
+//!   then create the next log from a snapshot of the tree; creation is atomic, and only one node
+//!   succeeds.
+//!
+//! | File | Responsibility |
 //! |---|---|
-//! | `change` | the changes, and how a log holds them |
-//! | `tree`, `folder`, `extents`, `usage` | what changes mean. Pure |
-//! | `locks`, `locking` | who may lock what, and how one waits for that |
-//! | `paths` | what a path stands for. Pure |
-//! | `mount` | a tree as one node uses it |
-//! | `follow`, `refresh`, `applied` | how a node keeps its tree and its cache in step with the log |
-//! | `commit` | how a node's changes get into the log |
-//! | `repeats` | that a record which is there twice is done once. Pure |
-//! | `newest` | until when a node need not ask whether its tree is the newest. Pure |
-//! | `file`, `read`, `write` | open files |
-//! | `copy`, `dirty`, `pages` | the cached and the unflushed bytes of a file. Pure |
-//! | `gather`, `nearby` | how data is fetched with few requests |
-//! | `flush` | write-back |
-//! | `upkeep` | periodic flushes, cache eviction, reclaiming deleted files |
-//! | `patch` | parts of a file that are written all at once, for databases |
-//! | `put` | files that come from outside whole |
-//! | `stage` | contents that are stored before any file refers to them |
-//! | `stream` | reading a file once, without caching it |
-//! | `conditional` | changes that depend on the version of an entry. Pure |
-//! | `compact` | log compaction |
-//! | `log` | what keeps the log: the state does |
-//! | `trees` | who gives calls their trees |
-//! | `late` | files whose bytes come when a rank reads them |
-//! | `given` | parts of them that a job of the same user had before |
-//! | `job`, `home` | the folder in which an MPI job works, and what comes back of it |
+//! | `change` | The changes, and the format of the log |
+//! | `tree`, `directory`, `extents`, `usage` | The state machine that applies changes. Pure |
+//! | `conditional` | Changes with a precondition. Pure |
+//! | `paths` | Path resolution. Pure |
+//! | `locks`, `locking` | The lock table, and waiting for locks |
+//! | `mount` | One node's handle of a tree |
+//! | `replay`, `refresh`, `applied` | Keeping the tree and the cache in step with the log |
+//! | `lease` | The read lease that lets a node skip a refresh. Pure |
+//! | `commit`, `notice` | Appending this node's changes to the log |
+//! | `dedup` | Detection of duplicate records. Pure |
+//! | `file`, `read`, `write` | Open files |
+//! | `cache`, `dirty`, `pages` | The cached and the unflushed data of a file. Pure |
+//! | `gather`, `read_ahead` | Fetching data with few requests |
+//! | `flush` | Write-back |
+//! | `maintenance` | Periodic flushes, cache eviction and garbage collection |
+//! | `compact` | Log compaction |
+//! | `patch` | Atomic multi-range writes, for databases |
+//! | `put`, `stage` | Atomic uploads of one file, and of many |
+//! | `stream` | Reading one version of a file without caching it |
+//! | `log`, `trees` | The traits that the state implements |
+//! | `job`, `client_paths` | The working directory of an MPI job, and its results |
+//! | `lazy`, `content_cache` | Lazy upload of a job's input files |
 
 mod applied;
 pub mod change;

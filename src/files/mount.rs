@@ -1,4 +1,5 @@
-//! A tree of files as a node uses it: kept in step with its log, or in memory alone.
+//! A node's handle of a file tree. A shared tree is kept in step with its log; a private tree has
+//! no log and exists only in this node's memory.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,12 +26,12 @@ use super::upkeep;
 use crate::actor::catch_panic;
 use crate::budget::ByteBudget;
 
-/// Changes that wait at most to be sent; who makes more waits.
+/// Further callers wait until the commit queue has capacity (backpressure).
 const MAX_QUEUED: usize = 1_024;
 /// Flushes that may hold the data of a piece in memory at the same time.
 const MAX_UPLOADS: usize = 4;
 
-/// A tree that is in use here. Dropping the last handle ends what it does in the background.
+/// A tree that is in use on this node. Dropping the last handle stops its background tasks.
 pub struct TreeMount {
     pub(super) log: Option<Arc<dyn TreeLog>>,
     /// Runs the background tasks and the flushes of a tree that has a log.
@@ -47,27 +48,25 @@ pub struct TreeMount {
     pub(super) unlocked: Notify,
     /// A background task panicked.
     broken: AtomicBool,
-    /// Told before this node changes something.
     pub first_change: FirstChange,
-    /// What parts of the tree may be that a job of this user had before.
+    /// Present for the tree of a job.
     pub(super) given: Option<GivenParts>,
-    /// Bytes that were fetched a moment ago with others.
     pub(super) nearby: Mutex<NearbyBytes>,
 }
 
 impl TreeMount {
-    /// An empty tree that nobody else sees. What is written takes bytes of the budget.
+    /// An empty private tree. Written data is charged to the budget.
     pub fn in_memory(budget: Arc<ByteBudget>) -> Arc<Self> {
         Arc::new(Self::new(budget))
     }
 
-    /// A tree whose log somebody keeps. Nothing of it is read before [`refresh`](Self::refresh).
-    /// The runtime needs timers, and must tolerate tasks that compute for a while.
+    /// A shared tree. Nothing is read before the first [`refresh`](Self::refresh). The runtime
+    /// needs timers, and must tolerate tasks that compute for a while.
     pub fn with_log(log: Arc<dyn TreeLog>, budget: Arc<ByteBudget>, runtime: &Handle) -> Arc<Self> {
         Self::of_job(log, None, budget, runtime)
     }
 
-    /// The same, that of a job, whose files may be what others of its user had.
+    /// Like [`with_log`](Self::with_log), with a content cache for the lazy files of a job.
     pub fn of_job(
         log: Arc<dyn TreeLog>,
         given: Option<Arc<dyn GivenContents>>,
@@ -110,7 +109,7 @@ impl TreeMount {
         }
     }
 
-    /// Runs a background task. If it panics, everyone who waits for the mount gets an error at once.
+    /// Spawns a background task. If it panics, everything that waits for the mount fails at once.
     fn supervise(
         self: &Arc<Self>,
         runtime: &Handle,
@@ -131,7 +130,7 @@ impl TreeMount {
         });
     }
 
-    /// Runs work to its end on the mount's runtime, even if the caller stops waiting for it.
+    /// Runs `work` to completion on the mount's runtime, even if the caller is cancelled.
     pub async fn uninterrupted<T: Send + 'static>(
         &self,
         work: impl Future<Output = Result<T, FileError>> + Send + 'static,
@@ -153,12 +152,13 @@ impl TreeMount {
             || state.copies.values().any(|copy| copy.is_unsent())
     }
 
-    /// Looks at the tree, as it is known here.
+    /// Runs `f` on this node's view of the tree, under its lock and without a refresh.
     pub fn look<T>(&self, look: impl FnOnce(&FileTree) -> T) -> T {
         look(&self.state.lock().followed.tree)
     }
 
-    /// What the tree is stored in: the oldest log that a node may start from, and the pieces.
+    /// The storage that is still in use: the oldest log from which a node may start, and the
+    /// pieces.
     pub async fn needs(&self) -> Result<(u64, BTreeSet<PieceId>), FileError> {
         self.refresh().await?;
         // A node that dies during compaction leaves the pointer at the log before the newest.
@@ -168,22 +168,21 @@ impl TreeMount {
         Ok((first.min(state.followed.log()), pieces.collect()))
     }
 
-    /// What its bytes are taken of.
     pub fn budget(&self) -> &Arc<ByteBudget> {
         &self.budget
     }
 
-    /// Whether nobody else sees the tree.
+    /// Whether the tree has no log, and is therefore visible only on this node.
     pub fn is_private(&self) -> bool {
         self.log.is_none()
     }
 
-    /// The log of a tree that is not private.
+    /// Fails if the tree is private or the mount is broken.
     pub(super) fn keeper(&self) -> Result<&Arc<dyn TreeLog>, FileError> {
         self.log.as_ref().filter(|_| !self.is_broken()).ok_or(FileError::Unavailable)
     }
 
-    /// Somebody has closed a file. In a tree that nobody else sees, one without a name goes.
+    /// Closes a file. In a private tree, this frees the unlinked files that are no longer open.
     pub fn let_go(&self, file: Arc<FileCopy>) {
         drop(file);
         if self.is_private() {
@@ -191,7 +190,7 @@ impl TreeMount {
         }
     }
 
-    /// A file as this node has it.
+    /// Opens a regular file, and returns this node's cache entry for it.
     pub fn file(&self, number: Inode) -> Result<Arc<FileCopy>, FileError> {
         let mut state = self.state.lock();
         if let Some(copy) = state.copies.get(&number) {
@@ -208,13 +207,13 @@ impl TreeMount {
         Ok(copy)
     }
 
-    /// Gives a new file of a tree that nobody else sees these bytes, which cost nothing.
+    /// Sets the content of a new file in a private tree, without charging it to the budget.
     pub fn give(&self, number: Inode, bytes: Bytes) {
         let copy = FileCopy::new(number, CopiedBytes::own(bytes, self.budget.clone()));
         self.state.lock().copies.insert(number, Arc::new(copy));
     }
 
-    /// What is known of an entry, including this node's unflushed writes.
+    /// The metadata of an entry, including this node's unflushed writes.
     pub fn about(&self, number: Inode) -> Result<FileAbout, FileError> {
         let state = self.state.lock();
         let mut about = FileAbout::of(number, state.followed.tree.entry(number)?);

@@ -1,5 +1,6 @@
-//! Short files lie side by side, in the log or in a piece, and are mostly read one after the other: with the second
-//! one those behind it are fetched, too. Pure.
+//! Read-ahead across files. Small files are stored next to each other in the log or in a pack, and
+//! are usually read in that order. The second such read therefore also fetches the data that
+//! follows it. Pure.
 
 use std::collections::VecDeque;
 
@@ -8,16 +9,16 @@ use bytes::Bytes;
 use super::change::ByteSource;
 use crate::budget::ByteShare;
 
-/// Files up to this length are read so.
+/// Only reads up to this size use the cache.
 pub const SHORT: usize = 64 << 10;
-/// Bytes that are fetched at once.
 const WINDOW: u64 = 256 << 10;
-/// So far behind what was fetched the next file may begin: the heads of records lie between.
+/// A read counts as sequential if it starts at most this far after a window, which allows for the
+/// record headers in between.
 const GAP: u64 = 256 << 10;
-/// Fetched bytes that are here at once, for as many who read.
+/// Enough for this many concurrent sequential readers.
 const WINDOWS: usize = 8;
 
-/// Bytes that were fetched a moment ago, those that were used last in front.
+/// Recently fetched windows, most recently used first.
 #[derive(Default)]
 pub struct NearbyBytes(VecDeque<FetchedBytes>);
 
@@ -30,7 +31,7 @@ struct FetchedBytes {
 }
 
 impl FetchedBytes {
-    /// How far behind its begin a place is.
+    /// The offset of a source from the start of the window.
     fn skipped(&self, (log, place): (u64, ByteSource)) -> Option<u64> {
         match (self.from, place) {
             (ByteSource::Log(from), ByteSource::Log(at)) if log == self.log => at.checked_sub(from),
@@ -43,7 +44,7 @@ impl FetchedBytes {
 }
 
 impl NearbyBytes {
-    /// What is here from a place on: at least one byte.
+    /// The cached bytes from a source on; never empty.
     pub fn find(&mut self, place: (u64, ByteSource)) -> Option<Bytes> {
         let has = |fetched: &FetchedBytes| {
             let skipped = usize::try_from(fetched.skipped(place)?).ok()?;
@@ -56,7 +57,7 @@ impl NearbyBytes {
         Some(found)
     }
 
-    /// How many bytes to fetch from a place on, of which some are wanted.
+    /// The number of bytes to fetch for a read of `len` bytes.
     pub fn ahead(&self, place: (u64, ByteSource), wanted: u64) -> u64 {
         let follows = |fetched: &FetchedBytes| {
             fetched
@@ -66,7 +67,7 @@ impl NearbyBytes {
         if self.0.iter().any(follows) { wanted.max(WINDOW) } else { wanted }
     }
 
-    /// Keeps what was fetched, in place of what was not used for longest.
+    /// Adds a window, evicting the least recently used one if necessary.
     pub fn add(&mut self, (log, from): (u64, ByteSource), bytes: Bytes, share: ByteShare) {
         self.0.truncate(WINDOWS - 1);
         self.0.push_front(FetchedBytes { log, from, bytes, _share: share });

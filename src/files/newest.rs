@@ -1,11 +1,11 @@
-//! Until when the tree that a node has is known to be the newest, so that it need not ask. Pure.
+//! The read lease on a tree's log. While it is valid, this node's tree is known to be current, and
+//! a refresh needs no request. Pure.
 
 use std::time::{Duration, Instant};
 
-/// Who is told that nothing changes makes others wait with their changes: not while there are many.
+/// A lease delays writers, so it is requested only after the tree has been unchanged for this long.
 const QUIET: Duration = Duration::from_secs(1);
 
-/// What is known of the age of a tree.
 #[derive(Debug, Default)]
 pub struct NewestTree {
     until: Option<Instant>,
@@ -13,22 +13,20 @@ pub struct NewestTree {
 }
 
 impl NewestTree {
-    /// Nobody was told of a change that is not here.
+    /// While the lease is valid, every acknowledged change has been applied here.
     pub fn is_known(&self, now: Instant) -> bool {
         self.until.is_some_and(|until| now < until)
     }
 
-    /// Whether it is worth to ask for how long that will be so.
+    /// Whether it is worth requesting a lease.
     pub fn is_quiet(&self, now: Instant) -> bool {
         self.changed.is_none_or(|changed| now.saturating_duration_since(changed) >= QUIET)
     }
 
-    /// It is the newest until then.
     pub fn know(&mut self, until: Option<Instant>) {
         self.until = until;
     }
 
-    /// Somebody changed it.
     pub fn change(&mut self, now: Instant) {
         self.changed = Some(now);
     }

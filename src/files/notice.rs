@@ -1,4 +1,4 @@
-//! Who is to know before a node changes a tree for the first time.
+//! A hook that runs before this node changes a tree for the first time.
 
 use std::sync::{Arc, OnceLock};
 
@@ -7,10 +7,9 @@ use tokio::sync::OnceCell;
 
 use super::error::FileError;
 
-/// Tells them; the change is not made before they know.
+/// The change waits until the hook has succeeded.
 pub type ChangeNotice = Arc<dyn Fn() -> BoxFuture<'static, Result<(), FileError>> + Send + Sync>;
 
-/// The first change of a tree by this node.
 #[derive(Default)]
 pub struct FirstChange {
     notice: OnceLock<ChangeNotice>,
@@ -18,13 +17,13 @@ pub struct FirstChange {
 }
 
 impl FirstChange {
-    /// From now on somebody wants to know; who is asked for first counts.
+    /// Installs the hook, unless there already is one.
     pub fn is_told_by(&self, notice: ChangeNotice) {
-        // The notice that is there says the same.
+        // An existing hook is equivalent.
         let _ = self.notice.set(notice);
     }
 
-    /// To be called before each change.
+    /// Call before every change. Runs the hook until it has succeeded once.
     pub async fn comes(&self) -> Result<(), FileError> {
         let Some(notice) = self.notice.get() else { return Ok(()) };
         self.told.get_or_try_init(|| notice()).await.copied()

@@ -1,52 +1,50 @@
-//! The bytes of a file in memory, in pages: a change costs what it changes, however long the file is,
-//! and what was never written takes no memory.
+//! The data of a file in memory, in copy-on-write pages. The cost of a write does not depend on the
+//! size of the file, and holes take no memory.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
 
-/// Bytes of a page.
 const PAGE: usize = 4 << 10;
 
-/// A file's bytes; only pages that were written take memory of their own.
+/// Only pages that were written are allocated.
 #[derive(Default)]
 pub struct TouchedPages {
-    /// What it began with, as far as it was not cut off.
+    /// The initial content, minus anything that was truncated.
     given: Bytes,
     len: u64,
-    /// Pages that were written, by their numbers.
+    /// The written pages, by page number.
     own: BTreeMap<u64, Box<[u8; PAGE]>>,
 }
 
 impl TouchedPages {
-    /// With these bytes, which are not copied.
+    /// Does not copy the initial content.
     pub fn new(given: Bytes) -> Self {
         Self { len: given.len() as u64, given, own: BTreeMap::new() }
     }
 
-    /// How long it is, in bytes.
     pub fn size(&self) -> u64 {
         self.len
     }
 
-    /// What its own pages take.
+    /// The memory of the allocated pages, in bytes.
     pub fn taken(&self) -> u64 {
         self.own.len() as u64 * PAGE as u64
     }
 
-    /// What a write there takes beside that.
+    /// The additional memory that this write would allocate.
     pub fn needs(&self, at: u64, len: usize) -> u64 {
         let (first, end) = (at / PAGE as u64, (at + len as u64).div_ceil(PAGE as u64));
         (end - first - self.own.range(first..end).count() as u64) * PAGE as u64
     }
 
-    /// Copies bytes from a place on; how many there are.
+    /// Reads from an offset, and returns the number of bytes.
     pub fn read(&self, at: u64, into: &mut [u8]) -> usize {
         let rest = usize::try_from(self.len.saturating_sub(at)).unwrap_or(usize::MAX);
         let count = rest.min(into.len());
         let mut at = at;
-        let mut left = into.get_mut(..count).unwrap_or_default();
+        let mut left = &mut into[..count];
         while !left.is_empty() {
             let within = (at % PAGE as u64) as usize;
             let (part, behind) = left.split_at_mut((PAGE - within).min(left.len()));
@@ -60,16 +58,16 @@ impl TouchedPages {
         count
     }
 
-    /// What it began with; zeros behind that.
+    /// Copies the initial content, padded with zeros.
     fn copy_given(&self, at: u64, into: &mut [u8]) {
         let from = usize::try_from(at).unwrap_or(usize::MAX);
         let there = self.given.get(from..).unwrap_or_default();
         let (copied, zeros) = into.split_at_mut(there.len().min(into.len()));
-        copied.copy_from_slice(there.get(..copied.len()).unwrap_or_default());
+        copied.copy_from_slice(&there[..copied.len()]);
         zeros.fill(0);
     }
 
-    /// Writes at a place; what is between the end and there becomes zeros.
+    /// Writes at an offset. A gap after the previous end reads as zeros.
     pub fn write(&mut self, at: u64, bytes: &[u8]) {
         let (mut at, mut left) = (at, bytes);
         while !left.is_empty() {
@@ -95,7 +93,7 @@ impl TouchedPages {
         self.own.retain(|number, _| keep(number * PAGE as u64..(number + 1) * PAGE as u64));
     }
 
-    /// Cuts it off, or lengthens it with zeros.
+    /// Truncates the data, or extends it with zeros.
     pub fn resize(&mut self, len: u64) {
         if len < self.len {
             self.given.truncate(usize::try_from(len).unwrap_or(usize::MAX));

@@ -1,4 +1,4 @@
-//! Writing parts of a file all at once, if nobody was faster: what databases commit by.
+//! Atomic multi-range writes with optimistic concurrency control, which databases use to commit.
 
 use std::sync::Arc;
 
@@ -10,20 +10,20 @@ use super::file::FileCopy;
 use super::mount::TreeMount;
 use super::tree::MAX_FILE;
 
-/// Most bytes of a patch that go into the log; more are a piece of their own.
+/// A patch up to this size is stored in the log, and a larger one in a piece.
 const MAX_INLINE: usize = 256 << 10;
-/// Most parts of a patch: they are one record.
+/// All ranges of a patch must fit in one record.
 pub const MAX_PATCH: usize = 8_000;
 
 impl TreeMount {
-    /// The version of a file as all know it now. It changes with each change of the file's content.
+    /// The current version of a file, which changes whenever its content does.
     pub async fn version(&self, file: Inode) -> Result<u64, FileError> {
         self.refresh().await?;
         self.look(|tree| Ok(tree.entry(file)?.facts.version))
     }
 
-    /// Writes parts of a file, all at once, and gives it a length; returns its new version.
-    /// [`FileError::Locked`]: it has another version than this one, and nothing was written.
+    /// Atomically writes ranges of a file and sets its length; returns the new version. Fails with
+    /// [`FileError::Locked`], and writes nothing, if the file is not at `version`.
     pub async fn patch_file(
         self: &Arc<Self>,
         file: &Arc<FileCopy>,
@@ -49,7 +49,7 @@ impl TreeMount {
                 (Some(piece), Vec::new())
             }
             Some(_) => (None, bytes),
-            // The bytes of a tree that nobody else sees are in its copies alone.
+            // The data of a private tree exists only in the cache.
             None => {
                 for (off, bytes) in offs.iter().zip(&bytes) {
                     self.write_file(file, *off, bytes).await?;

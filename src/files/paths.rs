@@ -1,37 +1,37 @@
-//! What a path stands for. Pure.
+//! Path resolution. Pure.
 
 use super::change::{Inode, ROOT};
 use super::error::FileError;
 use super::tree::{EntryKind, FileTree, MAX_NAME};
 
-/// Longest path, in bytes.
+/// The maximum length of a path, in bytes.
 pub const MAX_PATH: usize = 4_096;
-/// Links that are followed for one path.
+/// The maximum number of symbolic links that are followed for one path.
 const MAX_LINKS: usize = 40;
 
-/// What a path stands for: a name in a folder, and what has it.
+/// A resolved path. Its last component may not exist.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundPath {
-    /// The folder.
+    /// The directory that contains the last component.
     pub folder: Inode,
-    /// The name in it; empty when the path is that of a folder by itself, as `/` and `..` are.
+    /// The last component; empty if the path names the directory itself, as `/` and `..` do.
     pub name: String,
-    /// What is there, if something is.
     pub entry: Option<Inode>,
-    /// The path ends with a slash: it means a folder.
+    /// The path ends with a slash, and must therefore be a directory.
     pub is_folder: bool,
 }
 
 impl FoundPath {
-    /// What is there.
+    /// The inode, or an error if the last component does not exist.
     pub fn there(&self) -> Result<Inode, FileError> {
         self.entry.ok_or(FileError::Missing)
     }
 }
 
 impl FileTree {
-    /// Finds what a path means from a folder on; with `follow`, where a link at its end leads. A path that
-    /// begins with a slash, also that of a link, begins at `root`, and nothing leads out of that.
+    /// Resolves a path relative to the directory `from`. With `follow`, a symbolic link in the last
+    /// component is followed too. Absolute paths and link targets start at `root`, and `..` never
+    /// leaves it.
     pub fn find(
         &self,
         (root, from): (Inode, Inode),
@@ -45,7 +45,7 @@ impl FileTree {
             return Err(FileError::NameTooLong);
         }
         let mut at = if path.starts_with('/') { root } else { from };
-        // What is left of the path, the next part last.
+        // The remaining components, as a stack.
         let mut rest: Vec<String> = parts(path).collect();
         let (mut links, is_folder) = (0, path.ends_with('/') || path.ends_with("/."));
         let mut found = FoundPath { folder: at, name: String::new(), entry: Some(at), is_folder };
@@ -96,7 +96,7 @@ impl FileTree {
         Ok(found)
     }
 
-    /// The whole path of a folder below `root`.
+    /// The absolute path of a directory, as seen from `root`.
     pub fn path_of(&self, root: Inode, folder: Inode) -> Result<String, FileError> {
         let (mut at, mut parts) = (folder, Vec::new());
         while at != root && at != ROOT {
@@ -110,7 +110,6 @@ impl FileTree {
     }
 }
 
-/// The parts of a path, the last one first.
 fn parts(path: &str) -> impl Iterator<Item = String> + '_ {
     path.rsplit('/').filter(|part| !part.is_empty()).map(str::to_owned)
 }
@@ -165,10 +164,10 @@ mod tests {
             assert_eq!(find(path, true), expected, "{path}");
         }
         assert_eq!((find("to-b", false), find("to-b/", false)), (Ok(5), Ok(3)));
-        // A file is made where a link leads that leads nowhere yet.
+        // Creating a file through a dangling link creates the link's target.
         let made = tree.find((ROOT, ROOT), "nowhere", true).unwrap();
         assert_eq!((made.folder, made.name.as_str(), made.entry), (2, "new", None));
-        // Below another root nothing leads out.
+        // No path escapes from the root.
         assert_eq!(tree.find((2, 3), "/../../b/../..", true).unwrap().there(), Ok(2));
         assert_eq!(tree.path_of(ROOT, 3).unwrap(), "/a/b");
         assert_eq!(tree.find((ROOT, ROOT), &"x".repeat(300), true), Err(FileError::NameTooLong));

@@ -1,4 +1,4 @@
-//! Files that come from outside whole: their bytes are stored piece by piece, and then one change makes the file.
+//! Atomic uploads. The data is stored piece by piece, and then a single change creates the file.
 
 use std::sync::Arc;
 
@@ -9,28 +9,26 @@ use super::conditional::{ConditionalAction, EntryCondition, EntryGuard};
 use super::error::FileError;
 use super::mount::TreeMount;
 
-/// Bytes of one piece of a long file.
 pub const PIECE: usize = 8 << 20;
-/// Longest file that is put at once: its pieces are named in one record.
+/// All pieces of a file must be listed in one record.
 pub const MAX_PUT: u64 = 64 << 30;
-/// Files up to this length go into the log, together with others.
+/// Files up to this size are stored inline in the log.
 pub const MAX_TOGETHER: usize = 64 << 10;
 
 /// The parts of a file, as in [`PutFile`].
 pub type PutParts = Vec<(u64, Option<(PieceId, u64)>)>;
 
-/// Where a file is put, and what is known of it.
+/// Where a file is put, and with which metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutPlace {
-    /// Into this folder.
     pub folder: Inode,
-    /// With this name, in place of what has it.
+    /// An existing file of this name is replaced.
     pub name: String,
-    /// Who may do what; as it was if it is not said.
+    /// Defaults to the mode of the file that is replaced.
     pub mode: Option<u32>,
-    /// When it was written last, in nanoseconds since 1970; now if it is not said.
+    /// Nanoseconds since the Unix epoch; defaults to the current time.
     pub modified: Option<u64>,
-    /// What must be so when it is done; else it fails with [`FileError::Exists`].
+    /// If this does not hold, the put fails with [`FileError::Exists`].
     pub only: PutCondition,
 }
 
@@ -45,7 +43,8 @@ impl PutPlace {
     }
 }
 
-/// Pieces that no file refers to yet. They are removed when this is dropped, unless they are marked as referenced.
+/// Pieces that no file refers to yet. They are deleted when this is dropped, unless they are marked
+/// as referenced.
 pub struct FileUpload {
     mount: Arc<TreeMount>,
     pieces: Vec<(PieceId, u64)>,
@@ -54,17 +53,17 @@ pub struct FileUpload {
 }
 
 impl FileUpload {
-    /// Of a tree whose log somebody keeps.
+    /// The tree must not be private.
     pub fn new(mount: Arc<TreeMount>) -> Self {
         Self { mount, pieces: Vec::new(), len: 0, is_referenced: false }
     }
 
-    /// Stores the next piece: [`PIECE`] bytes, or fewer at the end.
+    /// Stores the next piece, which has [`PIECE_SIZE`] bytes unless it is the last one.
     pub async fn piece(&mut self, bytes: Bytes) -> Result<(), FileError> {
         self.store(bytes, 0).await
     }
 
-    /// Stores a piece that holds the bytes of several files.
+    /// Stores a piece that holds the data of several files.
     pub(super) async fn pack(&mut self, bytes: Bytes) -> Result<(), FileError> {
         let len = u32::try_from(bytes.len()).map_err(|_| FileError::TooBig)?;
         self.store(bytes, len).await
@@ -80,7 +79,7 @@ impl FileUpload {
         }
         let log = self.mount.log.clone().ok_or(FileError::Unavailable)?;
         let piece = PieceId::random(pack);
-        // Noted before: a piece that was written in part is removed too.
+        // Record the piece first, so that a partly written one is deleted too.
         self.pieces.push((piece, len));
         log.put(piece, vec![bytes]).await?;
         self.len += len;
@@ -97,17 +96,19 @@ impl FileUpload {
         self.pieces.iter().map(|(piece, len)| (*len, Some((*piece, 0)))).collect()
     }
 
-    /// Must be set before a change that refers to the pieces is sent, and may be cleared if it was certainly rejected.
+    /// Must be set before a change that refers to the pieces is sent, and may be cleared if the
+    /// change was certainly rejected.
     pub fn set_referenced(&mut self, is_referenced: bool) {
         self.is_referenced = is_referenced;
     }
 
-    /// All came: the file is there.
+    /// Creates the file from the stored pieces.
     pub async fn finish(self, place: PutPlace) -> Result<Inode, FileError> {
         self.finish_if(place, EntryCondition::default()).await
     }
 
-    /// The same if a condition holds for what has the name; fails with [`FileError::Exists`] otherwise.
+    /// Like [`finish`](Self::finish), but fails with [`FileError::Exists`] unless the condition
+    /// holds for the existing entry.
     pub async fn finish_if(
         mut self,
         place: PutPlace,
@@ -115,7 +116,7 @@ impl FileUpload {
     ) -> Result<Inode, FileError> {
         self.is_referenced = true;
         let done = self.mount.change_one(place.with(self.parts(), condition)).await;
-        // Where nobody answered it may be there.
+        // After `Unavailable`, the change may have been applied.
         self.is_referenced = matches!(done, Ok(_) | Err(FileError::Unavailable));
         done
     }
@@ -131,12 +132,13 @@ impl Drop for FileUpload {
 }
 
 impl TreeMount {
-    /// Puts a file of at most [`MAX_TOGETHER`] bytes.
+    /// Puts a file of at most [`MAX_INLINE_FILE`] bytes.
     pub async fn put_short(&self, place: PutPlace, bytes: Bytes) -> Result<Inode, FileError> {
         self.put_short_if(place, bytes, EntryCondition::default()).await
     }
 
-    /// The same if a condition holds for what has the name; fails with [`FileError::Exists`] otherwise.
+    /// Like [`put_small`](Self::put_small), but fails with [`FileError::Exists`] unless the
+    /// condition holds for the existing entry.
     pub async fn put_short_if(
         &self,
         place: PutPlace,

@@ -8,11 +8,12 @@ use super::extents::FileExtent;
 use super::file::FileCopy;
 use super::mount::TreeMount;
 
-/// Read-ahead: bytes that are fetched at once, even if fewer were asked for.
+/// The number of bytes that a cache miss fetches, even if fewer were requested.
 const AHEAD: u64 = 1 << 20;
-/// Most extents and gaps of one fetch, which bounds the time that planning it holds the tree's lock.
+/// Limits the extents and gaps of one fetch, and thereby how long planning it holds the tree's
+/// lock.
 pub(super) const MAX_EXTENTS: usize = 16_384;
-/// How often a read starts over because its data was moved or overwritten during the fetch.
+/// How often a read is retried because its data was moved or overwritten during the fetch.
 const TRIES: usize = 20;
 
 /// What a read has to fetch, as of one version of the file.
@@ -28,7 +29,7 @@ struct FetchPlan {
 }
 
 impl TreeMount {
-    /// Reads bytes of a file from an offset; fewer only at its end.
+    /// Reads from an offset. Returns fewer bytes than requested only at the end of the file.
     pub async fn read_file(
         self: &Arc<Self>,
         file: &Arc<FileCopy>,
@@ -41,8 +42,9 @@ impl TreeMount {
                 && bytes.dirty.appended_len() > 0
                 && bytes.dirty.failure().is_none()
         };
-        // Other nodes' appends may come first. If the flush fails, its writers get the error, and
-        // this read sees the buffered data at the present end of the file.
+        // Buffered appends get their offset only from a flush, because other nodes' appends may
+        // come first. If the flush fails, its writers get the error, and this read sees the
+        // buffered data at the current end of the file.
         let sees_appends = match places_appends {
             true => self.send_file(file).await.is_err(),
             false => file.bytes.lock().dirty.failure().is_some(),
@@ -63,7 +65,7 @@ impl TreeMount {
         Ok(done)
     }
 
-    /// Reads at least one byte, unless the file ends. `None`: the data is no longer where it was.
+    /// Reads at least one byte, unless the file ends. Returns `None` if the data has moved.
     async fn read_some(
         &self,
         file: &FileCopy,
@@ -102,7 +104,8 @@ impl TreeMount {
                 }
                 end = end.min(plan.end);
             }
-            // The cached bytes and the plan are of the same instant.
+            // Read the cached bytes under the same locks, so that they are consistent with the
+            // plan.
             (bytes.read(at, &mut into[..(end - at) as usize]), plan)
         };
         let Some(plan) = plan else { return Ok(Some(count)) };
@@ -120,13 +123,13 @@ impl TreeMount {
         Ok(Some(count))
     }
 
-    /// Keeps what a read has fetched, if it is still current and there is memory for it.
+    /// Caches fetched data, if it is still current and there is memory for it.
     fn cache(&self, file: &FileCopy, at: u64, plan: &FetchPlan, fetched: &[u8]) {
         let mut bytes = file.bytes.lock();
         if bytes.epoch() != plan.epoch {
             return;
         }
-        // What was read before is less likely to be read again than what comes.
+        // Data that was read earlier is less likely to be read again than the new data.
         if self.is_over_share(&bytes) {
             bytes.thin();
         }

@@ -1,4 +1,5 @@
-//! Brings a node's tree up to date with its log. This never writes, so it works at any quota.
+//! Brings a node's tree up to date with its log. A refresh never writes, so it works even when the
+//! quota is exhausted.
 
 use std::sync::Weak;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,28 +16,29 @@ use super::mount::TreeMount;
 use super::nearby::NearbyBytes;
 use super::newest::NewestTree;
 
-/// Bytes that are read of a log at once.
+/// The maximum size of one read from the log.
 const READ: u64 = 1 << 20;
-/// Most bytes of the log that a caller applies on its own thread. More is left to the mount's
-/// runtime, because the caller's thread may also serve heartbeats or HTTP requests.
+/// A caller applies at most this many bytes of the log on its own thread, which may also serve
+/// heartbeats or HTTP requests. Anything larger is left to the mount's runtime.
 const MAX_INLINE: u64 = 32 << 10;
-/// Most logs that one refresh goes through.
+/// The maximum number of logs that one refresh goes through.
 const MAX_LOGS: u32 = 50;
 
-/// Who waits for the tree to be brought up to date.
+/// Coalesces concurrent refreshes.
 pub struct RefreshState {
-    /// Held by who reads the log.
+    /// Held while the log is read.
     pub(super) following: AsyncMutex<()>,
-    /// Questions whether there is something new, and up to which they are answered, and how.
+    /// The sequence number of the latest refresh request.
     asked: AtomicU64,
+    /// The sequence number up to which requests are complete, and their result.
     answered: watch::Sender<(u64, Result<(), FileError>)>,
-    /// Told that somebody waits for an answer.
+    /// Wakes the refresh task.
     questions: Option<mpsc::Sender<()>>,
     pub(super) newest: Mutex<NewestTree>,
 }
 
 impl RefreshState {
-    /// `questions` leads to [`answer_questions`]; a private tree has none.
+    /// `wakeup` leads to [`run_refresher`]; a private tree has none.
     pub fn new(questions: Option<mpsc::Sender<()>>) -> Self {
         let (asked, answered) = (AtomicU64::new(0), watch::Sender::new((0, Ok(()))));
         Self {
@@ -48,7 +50,7 @@ impl RefreshState {
         }
     }
 
-    /// Fails every refresh, present and future.
+    /// Fails all current and future refreshes.
     pub fn fail_all(&self) {
         self.answer(u64::MAX, Err(FileError::Unavailable));
     }
@@ -63,8 +65,9 @@ impl RefreshState {
 }
 
 impl TreeMount {
-    /// Applies all changes that were acknowledged before this call. One question to the log's owner
-    /// answers everyone who asked before it was sent, and, during a read lease, later callers too.
+    /// Applies all changes that were acknowledged before this call. One request to the log's
+    /// primary serves all callers that arrived before it was sent and, during a read lease, later
+    /// callers too.
     pub async fn refresh(&self) -> Result<(), FileError> {
         let state = &self.refreshes;
         let Some(questions) = &state.questions else { return Ok(()) };
@@ -77,9 +80,9 @@ impl TreeMount {
         {
             return done;
         }
-        // Many who stood in line for the lock would keep those waiting who send changes.
+        // Wait for the refresh task, because a long queue for the lock would delay commits.
         let mut answered = state.answered.subscribe();
-        // If the queue is full, the next question comes after this one.
+        // If the channel is full, a wake-up is already pending and covers this request.
         if let Err(mpsc::error::TrySendError::Closed(())) = questions.try_send(()) {
             return Err(FileError::Unavailable);
         }
@@ -87,7 +90,8 @@ impl TreeMount {
         answer.map_or(Err(FileError::Unavailable), |answer| answer.1)
     }
 
-    /// Catches up for everyone who waits, unless that means reading more than `limit` bytes.
+    /// Catches up on behalf of all waiters. Returns `None` if that would read more than `limit`
+    /// bytes.
     async fn answer(&self, limit: u64) -> Option<Result<(), FileError>> {
         let all = self.refreshes.asked.load(Ordering::Acquire);
         let done = match self.catch_up(limit).await {
@@ -98,9 +102,13 @@ impl TreeMount {
         Some(done)
     }
 
-    /// Reads the log up to its end; returns false if more than `limit` bytes are left to read. The
-    /// caller holds the `following` lock.
+    /// Reads the log to its end, or returns false if more than `limit` bytes are left. The caller
+    /// must hold `replay_lock`.
     pub(super) async fn catch_up(&self, limit: u64) -> Result<bool, FileError> {
+        debug_assert!(
+            self.refreshes.following.try_lock().is_err(),
+            "the caller holds the replay lock"
+        );
         let log = self.keeper()?;
         for _ in 0..MAX_LOGS {
             let ((at, off), sealed) = {
@@ -133,7 +141,7 @@ impl TreeMount {
                 let is_changed = self.state.lock().followed.was_changed();
                 let mut newest = self.refreshes.newest.lock();
                 newest.know(until.flatten());
-                // What was there before this node looked is no change.
+                // The initial read of a log does not count as a change.
                 if off > 0 && len > off && is_changed {
                     newest.change(Instant::now());
                 }
@@ -143,12 +151,12 @@ impl TreeMount {
         Err(FileError::Unavailable)
     }
 
-    /// Reads a log from an offset up to its length; returns false if the tree continues elsewhere.
+    /// Reads a log from an offset up to `len`. Returns false if the tree continues in another log.
     async fn read_log(&self, at: u64, mut off: u64, len: u64) -> Result<bool, FileError> {
         while off < len {
             let bytes = match self.keeper()?.read(at, off, READ.min(len - off)).await {
                 Ok(bytes) if !bytes.is_empty() => bytes,
-                // It was deleted in the meantime.
+                // The log was deleted in the meantime.
                 Ok(_) | Err(FileError::Missing) => return Ok(false),
                 Err(error) => return Err(error),
             };
@@ -164,10 +172,14 @@ impl TreeMount {
 
     /// Applies the next bytes of the log. The tree is locked for one record at a time.
     pub(super) fn take(&self, mut bytes: Bytes) -> Result<(), FileError> {
+        debug_assert!(
+            self.refreshes.following.try_lock().is_err(),
+            "the caller holds the replay lock"
+        );
         loop {
             let mut state = self.state.lock();
             let step = state.followed.step(&mut bytes).map_err(|error| {
-                tracing::error!(%error, "cannot read the log of a file tree");
+                tracing::error!(%error, "failed to decode the log of a file tree");
                 FileError::Unavailable
             })?;
             let Some(step) = step else { return Ok(()) };
@@ -203,7 +215,7 @@ impl TreeMount {
     }
 }
 
-/// Catches up for those who found another caller at it, or too much to read.
+/// The refresh task, which catches up for callers that found the lock taken or too much to read.
 pub(super) async fn answer_questions(mount: Weak<TreeMount>, mut questions: mpsc::Receiver<()>) {
     while questions.recv().await.is_some() {
         let Some(mount) = mount.upgrade() else { return };

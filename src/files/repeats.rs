@@ -1,52 +1,57 @@
-//! A record is sent again when nobody answered, and may then be in the log twice: it is done once. Pure.
+//! Duplicate detection. A record is resent when the outcome of an append is indeterminate, so it
+//! may appear in the log twice, but it must be applied only once. This works like the client
+//! sessions of Raft. Pure.
 
 use std::collections::BTreeMap;
 
 use super::error::FileError;
 
-/// How long the last record of a sender is remembered, in nanoseconds: longer than anybody repeats one.
+/// How long the last record of a sender is remembered, in nanoseconds. This is longer than any
+/// record is retried.
 pub const KEPT_NS: u64 = 600_000_000_000;
 
-/// What came of each change of a record.
+/// The result of each change of a record.
 pub type RecordResults = Vec<Result<u64, FileError>>;
 
-/// The number of a record: who sends it, and how many that one sent before. Each sends one after the other.
+/// A record id consists of the sender and a sequence number. A sender has one record in flight at a
+/// time.
 pub fn record_id(sender: u32, number: u32) -> u64 {
     u64::from(sender) << 32 | u64::from(number)
 }
 
-/// The last record of everybody who sent one not long ago.
+/// The sequence number, time and results of the last record of each recent sender.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LastRecords(BTreeMap<u32, (u32, u64, RecordResults)>);
 
 impl LastRecords {
-    /// Whether a record was done, or a later one of its sender.
+    /// Whether this record, or a later one of its sender, has been applied.
     pub fn has(&self, id: u64) -> bool {
         self.0.get(&sender(id)).is_some_and(|(last, ..)| *last >= number(id))
     }
 
-    /// What came of a record, if it is the last one of its sender.
+    /// The results of a record, if it is the last one of its sender.
     pub fn results(&self, id: u64) -> Option<&RecordResults> {
         let (last, _, results) = self.0.get(&sender(id))?;
         (*last == number(id)).then_some(results)
     }
 
-    /// A record was done at this time of the tree.
+    /// Remembers a record that was applied at this time of the tree.
     pub fn note(&mut self, id: u64, now: u64, results: &RecordResults) {
+        debug_assert!(!self.has(id), "record {id} was applied twice");
         if !self.0.contains_key(&sender(id)) {
             self.0.retain(|_, (_, at, _)| now.saturating_sub(*at) < KEPT_NS);
         }
         self.0.insert(sender(id), (number(id), now, results.clone()));
     }
 
-    /// All of them: sender, number, time, results.
+    /// The sender, sequence number, time and results of each entry.
     pub fn all(&self) -> impl Iterator<Item = (u32, u32, u64, RecordResults)> + '_ {
         self.0
             .iter()
             .map(|(sender, (number, at, results))| (*sender, *number, *at, results.clone()))
     }
 
-    /// One that is in an image.
+    /// Restores an entry from a snapshot.
     pub fn restore(&mut self, (sender, number, at, results): (u32, u32, u64, RecordResults)) {
         self.0.insert(sender, (number, at, results));
     }

@@ -1,5 +1,5 @@
-//! Stores the contents of many files before any of them appears in the tree, in bounded memory. If the operation is
-//! abandoned, the tree is unchanged and the contents are removed.
+//! Stores the contents of many files, in bounded memory, before any of them appears in the tree. If
+//! the operation is abandoned, the tree is unchanged and the contents are deleted.
 
 use std::sync::Arc;
 
@@ -13,19 +13,18 @@ use super::tree::MAX_FILE;
 
 /// Small files are stored together, in packs of about this size.
 const PACK: usize = 4 << 20;
-/// Most files of a pack. All must enter the tree in one record: a pack that only some of its files refer to could be
-/// compacted and removed before the others do.
+/// All files of a pack must enter the tree in one record. Otherwise the pack could be compacted and
+/// deleted while only some of them refer to it.
 const PACK_FILES: usize = 1_000;
 
 /// The stored content of one file.
 pub enum StagedFile {
-    /// It has no bytes.
     Empty,
-    /// It is small.
+    /// A small file.
     Packed(PackedFile),
-    /// It has pieces of its own.
+    /// A large file, with pieces of its own.
     Pieces(Box<FileUpload>),
-    /// It has holes.
+    /// A file with holes.
     Sparse(Box<SparseFile>),
 }
 
@@ -66,13 +65,13 @@ impl SparseFile {
     }
 }
 
-/// Takes the contents of files, one file after the other.
+/// Receives the contents of files, one file at a time.
 pub struct FileStaging {
     mount: Arc<TreeMount>,
     /// The current file, and its bytes that are not stored yet.
     file: SparseFile,
     buffer: Vec<u8>,
-    /// The memory that the finished files take.
+    /// The memory that the finished files use.
     held: usize,
     packs: Vec<FileUpload>,
     open_pack: Vec<u8>,
@@ -80,7 +79,6 @@ pub struct FileStaging {
 }
 
 impl FileStaging {
-    /// Stores contents for this tree.
     pub fn new(mount: Arc<TreeMount>) -> Self {
         let (file, buffer) = (Self::empty_file(&mount), Vec::new());
         Self {
@@ -98,7 +96,7 @@ impl FileStaging {
         SparseFile { upload: FileUpload::new(mount.clone()), regions: Vec::new(), size: 0 }
     }
 
-    /// The bytes of memory that it and its finished files take.
+    /// The memory in use, including that of the finished files, in bytes.
     pub fn memory(&self) -> usize {
         let regions = size_of_val(self.file.regions.as_slice());
         self.held + self.open_pack.len() + self.buffer.len() + regions
@@ -157,7 +155,8 @@ impl FileStaging {
         Ok(StagedFile::Packed(PackedFile { pack, at, len: file.size }))
     }
 
-    /// Stores the last pack; to be called after the last file. A single small file stays in memory, for the log.
+    /// Stores the last pack; call it after the last file. A pack with a single file stays in
+    /// memory, and is stored inline in the log.
     pub async fn finish(&mut self) -> Result<(), FileError> {
         if self.open_files > 1 { self.store_pack().await } else { Ok(()) }
     }
@@ -170,11 +169,18 @@ impl FileStaging {
         Ok(())
     }
 
-    /// The parts of a small file, and the bytes that go into the log with it.
+    /// The parts of a small file, and its inline data.
     pub fn parts(&self, file: PackedFile) -> (PutParts, Bytes) {
         match self.packs.get(file.pack) {
             Some(pack) => (vec![(file.len, Some((pack.pieces()[0].0, file.at)))], Bytes::new()),
-            None => (vec![(file.len, None)], Bytes::copy_from_slice(&self.open_pack)),
+            None => {
+                debug_assert_eq!(
+                    file.len,
+                    self.open_pack.len() as u64,
+                    "only a lone file is inline"
+                );
+                (vec![(file.len, None)], Bytes::copy_from_slice(&self.open_pack))
+            }
         }
     }
 

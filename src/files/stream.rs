@@ -1,4 +1,4 @@
-//! Reads one version of a file straight from where its bytes are stored, without filling the node's cache.
+//! Reads one version of a file directly from storage, without filling the node's cache.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,21 +14,20 @@ use super::put::MAX_TOGETHER;
 use super::read::MAX_EXTENTS;
 use super::{FileAbout, FileCopy};
 
-/// How often a read looks up the extents again because a compaction moved them.
+/// How often a read looks up the extents, which a compaction may move.
 const TRIES: usize = 5;
 
-/// A snapshot of a file. Stored bytes are immutable, so later writes do not show in it. Bytes that were overwritten
-/// are removed after a while; a read of them then fails.
+/// A snapshot of a file. Stored data is immutable, so later writes are not visible in it.
+/// Overwritten data is deleted after a while, and reading it then fails.
 pub struct FileSnapshot {
     mount: Arc<TreeMount>,
     about: FileAbout,
     layout: Mutex<Arc<FileLayout>>,
-    /// Keeps a large file from being reclaimed if it is deleted or replaced. No bytes are read into it. The number
-    /// is its count of rewrites when the snapshot was taken.
+    /// Keeps a large file from being reclaimed if it is deleted or replaced; no data is cached in
+    /// it. The number is the file's count of rewrites when the snapshot was taken.
     open: Option<(Arc<FileCopy>, u64)>,
 }
 
-/// Where the bytes of a file are.
 struct FileLayout {
     extents: Vec<FileExtent>,
     log: u64,
@@ -40,7 +39,8 @@ impl FileSnapshot {
         let cached = mount.state.lock().copies.get(&number).cloned();
         if let Some(file) = cached.filter(|file| file.is_unsent()) {
             match mount.send_file(&file).await {
-                // The stored version stays readable when newer bytes cannot be stored; their writer gets the error.
+                // The stored version stays readable if newer data cannot be stored; its writer gets
+                // the error.
                 Ok(()) | Err(FileError::Quota | FileError::Full) => {}
                 Err(error) => return Err(error),
             }
@@ -55,7 +55,6 @@ impl FileSnapshot {
         Ok(Self { mount: mount.clone(), about, layout: Mutex::new(Arc::new(layout)), open })
     }
 
-    /// The metadata of this version.
     pub fn about(&self) -> &FileAbout {
         &self.about
     }
@@ -72,8 +71,8 @@ impl FileSnapshot {
         ranges
     }
 
-    /// Reads all of a range, which must lie within the file. Fails with [`FileError::Unavailable`] if the bytes of this
-    /// version are no longer stored.
+    /// Reads a range, which must lie within the file. Fails with [`FileError::Unavailable`] if the
+    /// data of this version is no longer stored.
     pub async fn read(&self, range: Range<u64>) -> Result<Bytes, FileError> {
         for _ in 0..TRIES {
             let layout = self.layout.lock().clone();
@@ -91,7 +90,8 @@ impl FileSnapshot {
         Err(FileError::Unavailable)
     }
 
-    /// Whether the file still begins with the bytes of the snapshot: it is unchanged, or has only grown.
+    /// Whether the file still begins with the data of the snapshot: it is unchanged, or has only
+    /// grown.
     fn is_prefix_of(&self, now: &FileAbout) -> bool {
         now.facts.version == self.about.facts.version
             || self

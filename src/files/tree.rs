@@ -1,5 +1,5 @@
-//! A tree of files: what its changes mean. Every node that uses the tree does them in the order of the
-//! log, and so has the same tree. Pure.
+//! The state machine of a file tree. Every node that uses the tree applies the same changes in log
+//! order, and so has the same tree. Pure.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
@@ -13,56 +13,49 @@ use super::locks::{FileLocks, LockOwner};
 use super::repeats::{LastRecords, RecordResults};
 use super::usage::StorageUsage;
 
-/// Most files, folders and links of a tree.
+/// The maximum number of inodes in a tree.
 pub const MAX_ENTRIES: usize = 2_000_000;
-/// Longest name, in bytes.
+/// The maximum length of a name, in bytes.
 pub const MAX_NAME: usize = 255;
-/// Longest target of a link, in bytes.
+/// The maximum length of a symbolic link's target, in bytes.
 pub const MAX_TARGET: usize = 4_096;
-/// Longest file, in bytes.
 pub const MAX_FILE: u64 = 1 << 40;
 
-/// What an entry is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EntryKind {
-    /// A folder.
     Folder(FolderNames),
-    /// A file.
     File(FileExtents),
-    /// A symbolic link, and where it leads.
+    /// A symbolic link, with its target.
     Link(Arc<str>),
 }
 
-/// A file, a folder or a link.
+/// An inode: a file, directory or symbolic link.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TreeEntry {
-    /// What it is.
     pub kind: EntryKind,
-    /// What else is known.
     pub facts: EntryFacts,
 }
 
-/// What a change did to the bytes of a file: copies of them elsewhere are old.
+/// A change to the data of a file, which invalidates caches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ChangedBytes {
-    /// These are others.
+    /// This range was written.
     Range(Inode, Range<u64>),
-    /// The file has this length.
+    /// The file was resized to this length.
     Length(Inode, u64),
 }
 
-/// What came of changes.
+/// The outcome of applying a record.
 #[derive(Debug, Default)]
 pub struct TreeEffects {
-    /// Of each change: the number of what was made, or the place of what was appended, else 0.
+    /// The result of each change, such as a new inode or the offset of an append; 0 if it has none.
     pub results: Vec<Result<u64, FileError>>,
-    /// Bytes that changed, and by which of the changes.
+    /// The changed data, with the index of the change that caused it.
     pub bytes: Vec<(usize, ChangedBytes)>,
-    /// Pieces that no file is in any more.
+    /// Pieces that no file refers to any more.
     pub unused: Vec<PieceId>,
 }
 
-/// A tree of files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileTree {
     entries: HashMap<Inode, TreeEntry>,
@@ -70,20 +63,19 @@ pub struct FileTree {
     orphans: BTreeMap<Inode, u64>,
     usage: StorageUsage,
     next: Inode,
-    /// The time of the last change: times never go back.
+    /// The time of the last change, which never decreases.
     now: u64,
     locks: FileLocks,
-    /// Up to this place in the log it got what it began with.
+    /// The log position at which the initial contents were complete.
     filled: u64,
-    /// Who sent what last.
     last: LastRecords,
 }
 
-/// Changes that are being done: where their bytes are, and what came of those before.
+/// The state of the record that is being applied.
 struct TreeTurn<'a> {
-    /// The place in the log.
+    /// The log position of the record, which becomes the version of the files that it changes.
     version: u64,
-    /// Where the next bytes are.
+    /// The log position of the next unconsumed inline data.
     beside: u64,
     effects: &'a mut TreeEffects,
 }
@@ -107,12 +99,10 @@ impl Default for FileTree {
 }
 
 impl FileTree {
-    /// An entry by its number.
     pub fn entry(&self, number: Inode) -> Result<&TreeEntry, FileError> {
         self.entries.get(&number).ok_or(FileError::Missing)
     }
 
-    /// The names in a folder.
     pub fn folder(&self, number: Inode) -> Result<&FolderNames, FileError> {
         match &self.entry(number)?.kind {
             EntryKind::Folder(names) => Ok(names),
@@ -120,27 +110,27 @@ impl FileTree {
         }
     }
 
-    /// The entry of a name in a folder.
+    /// Looks up a name in a directory.
     pub fn child(&self, folder: Inode, name: &str) -> Result<Inode, FileError> {
         self.folder(folder)?.get(name).ok_or(FileError::Missing)
     }
 
-    /// The number that the next entry gets, unless somebody else makes one before.
+    /// The inode that the next new entry will get.
     pub fn next_number(&self) -> Inode {
         self.next
     }
 
-    /// How many entries there are.
+    /// The number of inodes.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether there is nothing but the root.
+    /// Whether the tree contains only the root.
     pub fn is_empty(&self) -> bool {
         self.entries.len() == 1
     }
 
-    /// Does a record, unless it was done before.
+    /// Applies a record, unless it is a duplicate.
     pub fn take_record(
         &mut self,
         id: u64,
@@ -156,13 +146,13 @@ impl FileTree {
         Some(effects)
     }
 
-    /// What came of a record, if its sender sent none since.
+    /// The results of a record, if it is the last one of its sender.
     pub fn results(&self, id: u64) -> Option<&RecordResults> {
         self.last.results(id)
     }
 
-    /// Does changes, the first of which has its bytes at `beside` of the log. `now`: the time of who made
-    /// them, in nanoseconds since 1970.
+    /// Applies changes. `now` is the sender's clock, in nanoseconds since the Unix epoch.
+    /// `positions` holds the version of the record and the log position of its inline data.
     pub fn apply(&mut self, changes: &[TreeChange], now: u64, at: (u64, u64)) -> TreeEffects {
         self.now = self.now.max(now);
         let mut effects = TreeEffects::default();
@@ -251,7 +241,7 @@ impl FileTree {
         self.entries.get_mut(&number).ok_or(FileError::Missing)
     }
 
-    /// The names of a folder that is still in the tree, to be changed.
+    /// The entries of a linked directory, for modification. Updates the directory's times.
     fn names(&mut self, folder: Inode) -> Result<&mut FolderNames, FileError> {
         let now = self.now;
         let entry = self.entry_mut(folder)?;
@@ -267,8 +257,9 @@ impl FileTree {
         }
     }
 
-    /// The content of a file changed.
+    /// Updates the times and the version of a file whose content has changed.
     fn written(&mut self, file: Inode, version: u64) {
+        debug_assert!(self.entries.contains_key(&file), "wrote to the missing inode {file}");
         let now = self.now;
         if let Some(entry) = self.entries.get_mut(&file) {
             let facts = &mut entry.facts;
@@ -304,7 +295,7 @@ impl FileTree {
         self.create(folder, name, kind, mode)
     }
 
-    /// Adds an entry. If the name exists, the caller unlinks what had it.
+    /// Adds an entry. If the name exists, the caller must unlink the entry that it replaces.
     fn create(
         &mut self,
         folder: Inode,
@@ -408,7 +399,7 @@ impl FileTree {
         Ok(0)
     }
 
-    /// Whether a folder is another one, or somewhere in it.
+    /// Whether a directory is `other` or one of its descendants.
     pub fn is_within(&self, folder: Inode, other: Inode) -> bool {
         let mut at = folder;
         loop {
@@ -422,26 +413,25 @@ impl FileTree {
         }
     }
 
-    /// Up to which version its files are those that it began with.
+    /// Files with a version up to this one belong to the tree's initial contents.
     pub fn filled(&self) -> u64 {
         self.filled
     }
 
-    /// The locks of files.
     pub fn locks(&self) -> &FileLocks {
         &self.locks
     }
 }
 
 impl TreeTurn<'_> {
-    /// Bytes beside the changes, for this one.
+    /// Consumes the next `len` bytes of the record's inline data.
     fn take(&mut self, len: u64) -> ByteSource {
         let from = ByteSource::Log(self.beside);
         self.beside = self.beside.saturating_add(len);
         from
     }
 
-    /// The present change did this to the bytes of a file.
+    /// Records that the current change modified file data.
     fn changed(&mut self, bytes: ChangedBytes) {
         self.effects.bytes.push((self.effects.results.len(), bytes));
     }

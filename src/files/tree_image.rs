@@ -1,4 +1,4 @@
-//! A whole tree as the begin of a log.
+//! Converts a tree to and from the snapshot with which a compacted log begins.
 
 use std::collections::HashMap;
 
@@ -7,11 +7,11 @@ use crate::files::change::{EntryImage, ImageItem, Inode};
 use crate::files::extents::{FileExtent, FileExtents};
 use crate::files::folder::FolderNames;
 
-/// Names in one item of an image, and extents.
+/// The maximum number of directory entries or extents in one item.
 const MAX_ROWS: usize = 1_000;
 
 impl FileTree {
-    /// The whole tree, in items that each are short.
+    /// The whole tree, as items of bounded size.
     pub fn image(&self) -> Vec<ImageItem> {
         let mut items = vec![ImageItem::Next(self.next, self.now)];
         let mut numbers: Vec<&Inode> = self.entries.keys().collect();
@@ -51,7 +51,7 @@ impl FileTree {
         items
     }
 
-    /// Takes items of an image, which go before all changes.
+    /// Applies items of a snapshot, all of which precede the first change.
     pub fn restore(&mut self, items: Vec<ImageItem>) {
         for item in items {
             match item {
@@ -68,7 +68,7 @@ impl FileTree {
                         EntryImage::Link(target) => EntryKind::Link(target.into()),
                     };
                     if facts.links == 0 {
-                        // Images of version 1 have no `Orphan` items.
+                        // Snapshots of format version 1 have no `Orphan` items.
                         self.orphans.insert(number, 0);
                     }
                     self.entries.insert(number, TreeEntry { kind, facts });

@@ -1,5 +1,5 @@
-//! Unlinked files. Any node may still have one open, so it stays in the tree until a `Reclaim` finds
-//! that no `Hold` has named it for some time. Pure.
+//! Unlinked files. Any node may still have one open, so it stays in the tree until a `Reclaim`
+//! finds that no `Hold` has named it for some time. Pure.
 
 use super::{EntryKind, FileTree, TreeEntry, TreeTurn};
 use crate::files::change::Inode;
@@ -15,7 +15,7 @@ impl FileTree {
         self.entries.get(&number).is_some_and(|entry| entry.facts.links > 0)
     }
 
-    /// Drops the unlinked files that are not open, in a tree that only one node sees; returns them.
+    /// Drops and returns the unlinked files that are not open. Only for a private tree.
     pub fn drop_unnamed(&mut self, is_open: impl Fn(Inode) -> bool) -> Vec<Inode> {
         let closed = self.orphans.extract_if(.., |file, _| !is_open(*file));
         let closed: Vec<Inode> = closed.map(|(file, _)| file).collect();
@@ -23,8 +23,9 @@ impl FileTree {
         closed
     }
 
-    /// An entry lost a name.
+    /// Decrements the link count of an entry.
     pub(super) fn unlinked(&mut self, number: Inode, turn: &mut TreeTurn<'_>) {
+        debug_assert!(self.entries.contains_key(&number), "unlinked the missing inode {number}");
         let Some(entry) = self.entries.get_mut(&number) else { return };
         entry.facts.links = entry.facts.links.saturating_sub(1);
         entry.facts.changed = self.now;

@@ -1,4 +1,4 @@
-//! Files that are put into a tree whole, so that nobody sees a part of one, and conditional changes. Pure.
+//! Applies atomic puts of whole files, and conditional changes. Pure.
 
 use super::{FileTree, MAX_ENTRIES, MAX_FILE, TreeTurn, check_name};
 use crate::files::FileAbout;
@@ -8,18 +8,16 @@ use crate::files::error::FileError;
 use crate::files::extents::FileExtents;
 use crate::files::tree::EntryKind;
 
-/// Who may do what with a file of which nothing is said.
 const MODE: u32 = 0o644;
 /// The permissions of a directory that a conditional change creates.
 const FOLDER_MODE: u32 = 0o755;
 
 impl FileTree {
-    /// The metadata of an entry.
     pub fn about(&self, number: Inode) -> Result<FileAbout, FileError> {
         Ok(FileAbout::of(number, self.entry(number)?))
     }
 
-    /// The metadata of the entry with this name, if there is one. The empty name means the directory itself.
+    /// The metadata of a named entry, if it exists. The empty name means the directory itself.
     pub fn about_child(&self, folder: Inode, name: &str) -> Result<Option<FileAbout>, FileError> {
         let number = if name.is_empty() { Some(folder) } else { self.folder(folder)?.get(name) };
         number.map(|number| self.about(number)).transpose()
@@ -35,7 +33,7 @@ impl FileTree {
             condition.holds(found.as_ref()).then_some(found).ok_or(FileError::Exists)
         });
         if let (Err(_), ConditionalAction::Put(put)) = (&checked, action) {
-            // The inline bytes belong to this change even though it fails.
+            // Inline data belongs to this change even though it fails.
             for (len, _) in put.parts.iter().filter(|(_, piece)| piece.is_none()) {
                 turn.take(*len);
             }
@@ -65,7 +63,7 @@ impl FileTree {
     }
 
     pub(super) fn put(&mut self, put: &PutFile, turn: &mut TreeTurn<'_>) -> Result<u64, FileError> {
-        // Bytes beside the record are this change's also if it fails.
+        // Inline data belongs to this change even if it fails.
         let source = |(len, piece): &(u64, Option<_>)| match piece {
             Some((piece, at)) => (*len, ByteSource::Piece(*piece, *at)),
             None => (*len, turn.take(*len)),
@@ -92,7 +90,7 @@ impl FileTree {
         }
         let mode = before.map(|(_, entry)| entry.facts.mode);
         let mode = put.mode.or(mode).unwrap_or(MODE);
-        // What could fail does so before anything is changed.
+        // Check everything that can fail before changing anything.
         check_name(&put.name)?;
         let len = parts.iter().try_fold(0_u64, |sum, (len, _)| sum.checked_add(*len));
         len.filter(|len| *len <= MAX_FILE).ok_or(FileError::TooBig)?;
@@ -122,7 +120,7 @@ impl FileTree {
             self.write(file, (at, *len), *from, turn)?;
             at += len;
         }
-        // An empty one has a version too.
+        // An empty file needs a version too.
         self.written(file, turn.version);
         Ok(())
     }

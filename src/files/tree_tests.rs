@@ -37,7 +37,7 @@ fn names_behave_as_in_posix() {
     assert_eq!(remove(&mut tree, ROOT, "a", true), Err(FileError::NotEmpty));
     assert_eq!(remove(&mut tree, ROOT, "a", false), Err(FileError::IsFolder));
     assert_eq!(remove(&mut tree, a, "f", true), Err(FileError::NoFolder));
-    // A folder cannot go into itself, however deep.
+    // A directory cannot be moved into itself, at any depth.
     let b = make(&mut tree, a, "b", NewEntry::Folder).unwrap();
     assert_eq!(rename(&mut tree, (ROOT, "a"), (b, "c")), Err(FileError::Invalid));
     assert_eq!(rename(&mut tree, (a, "f"), (ROOT, "a")), Err(FileError::NotEmpty));
@@ -117,12 +117,12 @@ fn each_change_takes_its_bytes_also_behind_one_that_failed() {
 #[test]
 fn an_image_is_the_tree() {
     let mut tree = FileTree::default();
-    let folder = make(&mut tree, ROOT, "folder", NewEntry::Folder).unwrap();
+    let folder = make(&mut tree, ROOT, "dir", NewEntry::Folder).unwrap();
     for n in 0..5_000 {
         let file = make(&mut tree, folder, &format!("f{n}"), NewEntry::File).unwrap();
         done(&mut tree, TreeChange::Append { file, len: n }).unwrap();
     }
-    make(&mut tree, ROOT, "link", NewEntry::Link("folder/f1".into())).unwrap();
+    make(&mut tree, ROOT, "link", NewEntry::Link("dir/f1".into())).unwrap();
     remove(&mut tree, folder, "f7", false).unwrap();
     let mut restored = FileTree::default();
     tree.image().chunks(100).for_each(|items| restored.restore(items.to_vec()));
@@ -151,7 +151,7 @@ fn a_file_is_put_whole_if_what_was_there_is_what_was_meant() {
     assert_eq!((tree.child(ROOT, "f"), tree.folder(ROOT).unwrap().len()), (Ok(new), 1));
     let facts = tree.entry(new).unwrap().facts;
     assert_eq!((facts.mode, facts.modified, facts.links), (0o644, 7, 1));
-    assert_eq!(tree.entry(old).unwrap().facts.links, 0, "who has it open reads on");
+    assert_eq!(tree.entry(old).unwrap().facts.links, 0, "open descriptors keep the old file");
     let sizes: Vec<_> = tree.extents(new).unwrap().parts().map(|p| (p.off, p.len)).collect();
     assert_eq!(sizes, [(0, 5), (5, 9)]);
     make(&mut tree, ROOT, "d", NewEntry::Folder).unwrap();

@@ -1,16 +1,17 @@
-//! The seam between calls, which use trees of files, and whoever keeps them.
+//! The interface between the calls that use file trees and the component that stores them.
 
 use std::sync::Arc;
 
 use super::mount::TreeMount;
 use crate::id::{CallId, Name};
 
-/// Gives calls the trees that they use. All who ask on one node for the same tree get the same.
+/// Provides the trees that calls use. All callers on one node get the same mount of a tree.
 pub trait FileTrees: Send + Sync {
-    /// The files of a user, which last.
+    /// The persistent files of a user.
     fn of_user(&self, user: &Name) -> Arc<TreeMount>;
-    /// The files of a try at a job, which last until they are forgotten.
+    /// The files of one attempt of a job, which exist until
+    /// [`delete_job_tree`](Self::delete_job_tree).
     fn of_job(&self, user: &Name, job: CallId, epoch: u32) -> Arc<TreeMount>;
-    /// Nobody needs the files of a try any more, of which there were some or none.
+    /// Drops the tree of an attempt, and deletes its storage if it had files.
     fn forget_job(&self, user: &Name, job: (CallId, u32), had_files: bool);
 }

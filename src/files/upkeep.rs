@@ -12,24 +12,25 @@ use super::file::FileCopy;
 use super::mount::TreeMount;
 use super::nearby::NearbyBytes;
 
-/// How often open files are flushed, and other nodes' changes to them are looked for.
+/// How often open files are flushed, and checked for changes by other nodes.
 const TICK: Duration = Duration::from_millis(500);
 /// A flush that failed is retried once in this many ticks, since each attempt may upload a piece.
 const RETRY_TICKS: u32 = 10;
 /// A closed file stays cached for this many ticks (30 s).
 const IDLE_TICKS: u32 = 60;
-/// Most closed files that stay cached.
+/// With more cached files than this, closed ones are evicted early.
 const MAX_CLOSED: usize = 10_000;
 /// A file may cache this many bytes even when memory is scarce.
 const FILE_SHARE: u64 = 32 << 20;
-/// Memory is scarce when caches take more than this fraction of their budget.
+/// Memory is scarce when the caches use more than their budget divided by this.
 const SCARCE: u64 = 4;
-/// The pause between two rounds of holding and reclaiming unlinked files.
+/// The interval between rounds of holding and reclaiming unlinked files.
 const ROUND: Duration = Duration::from_secs(5);
-/// An unlinked file is reclaimed when nobody has held it for this many rounds. A round counts only
-/// if its record was committed, so time in which holders could not write either does not count.
+/// An unlinked file is reclaimed when no node has held it for this many rounds. A round counts only
+/// if its record was committed, which excludes outages during which the holders could not write
+/// either.
 const GRACE_ROUNDS: usize = 6;
-/// Most files that one change holds; each takes 8 bytes of the record.
+/// Each file takes 8 bytes of the record.
 const MAX_HELD: usize = 50_000;
 
 impl TreeMount {
@@ -37,18 +38,19 @@ impl TreeMount {
         self.budget.used() > self.budget.limit() / SCARCE
     }
 
-    /// Whether a file should give up its cached bytes before it takes more.
+    /// Whether a file should drop its clean data before it caches more.
     pub(super) fn is_over_share(&self, bytes: &CopiedBytes) -> bool {
         bytes.taken() >= FILE_SHARE && self.is_scarce()
     }
 
-    /// Drops every cached byte of this tree that is stored elsewhere.
+    /// Drops all clean cached data of this tree.
     pub(super) fn drop_caches(&self) {
         let copies: Vec<_> = self.state.lock().copies.values().cloned().collect();
         copies.iter().for_each(|copy| copy.bytes.lock().thin());
     }
 
-    /// Evicts closed files that are deleted, idle or too many. Returns the open and the dirty files.
+    /// Evicts closed files that are deleted, idle or in excess. Returns the open and the dirty
+    /// files.
     fn evict(&self) -> Vec<Arc<FileCopy>> {
         let mut guard = self.state.lock();
         let state = &mut *guard;
@@ -86,13 +88,13 @@ impl TreeMount {
         runtime.spawn(async move {
             let inode = file.number;
             if let Err(error) = mount.flush(file, turn).await {
-                tracing::warn!(%error, inode, "cannot store the data written to a file");
+                tracing::warn!(%error, inode, "failed to flush a file");
             }
         });
     }
 
-    /// Holds the unlinked files that are open here, and reclaims those that nobody has held since
-    /// the oldest of `rounds`, which are the positions of the log in earlier rounds.
+    /// Holds the unlinked files that are open here, and reclaims those that no node has held since
+    /// the oldest of `rounds`, which are the log positions of earlier rounds.
     async fn reclaim(&self, rounds: &mut VecDeque<u64>) -> Result<(), FileError> {
         // Another node may have reclaimed them, or the whole tree may have been deleted.
         self.refresh().await?;
@@ -133,7 +135,7 @@ pub(super) async fn flush_and_evict(mount: Weak<TreeMount>) {
         for file in active {
             let mut bytes = file.bytes.lock();
             match bytes.dirty.failure() {
-                // Only the mount and this loop have it: nobody waits for the data any more.
+                // Only the mount and this loop hold the file, so no writer is waiting for the data.
                 Some(why) if Arc::strong_count(&file) == 2 => bytes.discard(why),
                 Some(_) if tick > 0 => {}
                 _ if bytes.dirty.is_empty() => {}
@@ -141,7 +143,7 @@ pub(super) async fn flush_and_evict(mount: Weak<TreeMount>) {
             }
         }
         if is_active && let Err(error) = mount.refresh().await {
-            tracing::debug!(%error, "cannot follow the log of a file tree");
+            tracing::debug!(%error, "failed to refresh a file tree");
         }
     }
 }
@@ -156,7 +158,7 @@ pub(super) async fn reclaim_storage(mount: Weak<TreeMount>) {
             && let Err(error) = mount.reclaim(&mut rounds).await
         {
             rounds.clear();
-            tracing::warn!(%error, "cannot reclaim deleted files yet");
+            tracing::warn!(%error, "failed to reclaim deleted files; will retry");
         }
         mount.compact_if_wasteful().await;
     }

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use super::change::{ByteSource, PieceId};
 use super::extents::FileExtent;
 
-/// Reference counts, in bytes, of a tree's storage.
+/// Reference counts of a tree's storage, in bytes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StorageUsage {
     in_log: u64,
@@ -22,7 +22,7 @@ impl StorageUsage {
         }
     }
 
-    /// Counts an extent that a file lost. Returns its piece if no file refers to that any more.
+    /// Counts an extent that a file lost. Returns its piece if no file refers to it any more.
     pub fn remove(&mut self, extent: &FileExtent) -> Option<PieceId> {
         let ByteSource::Piece(piece, _) = extent.from else {
             self.in_log -= extent.len;
@@ -45,7 +45,7 @@ impl StorageUsage {
         self.pieces.contains_key(&piece)
     }
 
-    /// Each piece that is in use, with the number of its bytes that are.
+    /// Each piece that is in use, with its number of live bytes.
     pub fn pieces(&self) -> impl Iterator<Item = (PieceId, u64)> + '_ {
         self.pieces.iter().map(|(piece, live)| (*piece, *live))
     }

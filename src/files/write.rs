@@ -1,4 +1,5 @@
-//! Writes to open files. Data is buffered on this node; lengths and times go to the log at once.
+//! Writes to open files. Data is buffered on this node, whereas lengths and times are committed to
+//! the log immediately.
 
 use std::sync::Arc;
 
@@ -9,9 +10,9 @@ use super::mount::TreeMount;
 use super::tree::MAX_FILE;
 use crate::wire::consensus::SessionId;
 
-/// Dirty bytes of a file at which a writer waits for a flush (backpressure).
+/// A writer waits for a flush when a file has this many dirty bytes (backpressure).
 const MAX_DIRTY: u64 = 32 << 20;
-/// The same for appended bytes.
+/// The corresponding limit for appended bytes.
 const MAX_APPENDED: u64 = 64 << 10;
 
 impl TreeMount {
@@ -25,8 +26,9 @@ impl TreeMount {
         self.write(file, Some(at), bytes, None).await
     }
 
-    /// Writes bytes at an offset, or appends them in one piece. On an error nothing was written.
-    /// `fence` is the session in which the writer holds locks: if they are lost, so is the write.
+    /// Writes at an offset, or appends atomically if there is none. On an error nothing was
+    /// written. `fence` is the session in which the writer holds locks; if they are lost, the write
+    /// is rejected.
     pub async fn write(
         self: &Arc<Self>,
         file: &Arc<FileCopy>,
@@ -82,7 +84,7 @@ impl TreeMount {
         .await
     }
 
-    /// Dirty data that is cut off is never stored, so truncation works when the quota is exhausted.
+    /// Truncated dirty data is never stored, so truncation works even when the quota is exhausted.
     async fn truncate(&self, file: &Arc<FileCopy>, len: u64) -> Result<(), FileError> {
         self.settle(file).await?;
         let keeps_appends = {
@@ -101,7 +103,8 @@ impl TreeMount {
         result.map(drop)
     }
 
-    /// Extends a file with zeros if it is shorter than `len`; never cuts what others wrote.
+    /// Extends a file with zeros if it is shorter than `len`. Never truncates what other nodes
+    /// wrote.
     pub async fn grow_file(
         self: &Arc<Self>,
         file: &Arc<FileCopy>,
@@ -115,7 +118,7 @@ impl TreeMount {
         self.change_one(TreeChange::Grow { file: file.number, len }).await.map(drop)
     }
 
-    /// Sets when an entry was read and written last, in nanoseconds since 1970.
+    /// Sets the access and modification times, in nanoseconds since the Unix epoch.
     pub async fn set_times(
         self: &Arc<Self>,
         entry: Inode,

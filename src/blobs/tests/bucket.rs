@@ -79,7 +79,7 @@ async fn a_damaged_object_is_never_given_to_anybody() {
     for object_bytes in damaged {
         bucket.put(&object(&hash), object_bytes.into()).await.unwrap();
         let error = two.get(hash, soon()).await.unwrap_err().to_string();
-        assert!(error.contains("damaged") && error.contains("bucket `b`"), "{error}");
+        assert!(error.contains("is corrupt") && error.contains("bucket `b`"), "{error}");
     }
     let left: Vec<_> = fs::read_dir(dir.path())
         .unwrap()
@@ -132,11 +132,11 @@ fn options(at: std::net::SocketAddr) -> S3Options {
 #[derive(Default)]
 struct Service {
     objects: Mutex<BTreeMap<String, Bytes>>,
-    /// What it answers everything with, if anything.
+    /// If set, every request fails with this status and error code.
     refuses: Option<(StatusCode, &'static str)>,
     /// Whether the keys may write.
     writes: bool,
-    /// How long it takes over each piece of what it is sent.
+    /// The delay after each chunk of an upload.
     pause: Duration,
 }
 
@@ -206,10 +206,16 @@ async fn keys_that_may_not_list_the_bucket_will_do() {
 async fn keys_that_are_wrong_or_may_not_write_are_told_from_those() {
     let refusing = |status, code| Service { refuses: Some((status, code)), ..Service::default() };
     let services = [
-        (refusing(StatusCode::FORBIDDEN, "InvalidAccessKeyId"), "refuses the keys in AWS_ACCESS"),
-        (refusing(StatusCode::FORBIDDEN, "SignatureDoesNotMatch"), "refuses the keys in AWS_ACC"),
-        (refusing(StatusCode::BAD_REQUEST, "ExpiredToken"), "have ended"),
-        (Service::default(), "needs s3:GetObject and s3:PutObject for `faasm/*`"),
+        (
+            refusing(StatusCode::FORBIDDEN, "InvalidAccessKeyId"),
+            "AWS_SECRET_ACCESS_KEY were rejected",
+        ),
+        (
+            refusing(StatusCode::FORBIDDEN, "SignatureDoesNotMatch"),
+            "AWS_SECRET_ACCESS_KEY were rejected",
+        ),
+        (refusing(StatusCode::BAD_REQUEST, "ExpiredToken"), "have expired"),
+        (Service::default(), "need s3:GetObject and s3:PutObject for `faasm/*`"),
     ];
     for (service, said) in services {
         let bucket = BlobBucket::open(&service.start().await, &Keys::of("id", "secret")).unwrap();

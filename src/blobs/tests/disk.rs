@@ -68,12 +68,12 @@ async fn a_disk_that_refuses_costs_one_copy_or_the_put_and_the_error_says_so() {
     broken(3);
     let error = through.put(bytes, soon()).await.unwrap_err();
     let BlobError::TooFewCopies { have: 1, need: 2, why } = &error else { panic!("{error}") };
-    assert!(why.contains("n2: refused: the blob store's disk refused"), "{why}");
-    assert!(why.contains("n3: refused: the blob store's disk refused"), "{why}");
+    assert!(why.contains("n2: rejected: blob store I/O error"), "{why}");
+    assert!(why.contains("n3: rejected: blob store I/O error"), "{why}");
 }
 
-/// Set in the process of its own that [`a_full_disk`] needs: a limit on the size of files, which
-/// fails a write half-way as a full disk does, holds for a whole process.
+/// Set in the child process that runs [`a_full_disk`]. The test simulates a full disk with a file
+/// size limit, which applies to a whole process.
 const CHILD: &str = "FAASM_TEST_FULL_DISK";
 
 #[test]

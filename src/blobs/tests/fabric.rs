@@ -1,5 +1,5 @@
-//! Blob stores that reach each other in this process: nodes can be killed, restarted, and
-//! replaced by scripts that misbehave.
+//! An in-process cluster of blob stores. Nodes can be killed, restarted, or replaced by scripts
+//! that misbehave.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -26,7 +26,7 @@ use crate::net::{Peer, PeerStatus, PeerTable, RequestError, SendError};
 use crate::wire::blobs::{BlobBulk, HaveBlobs, LackingBlobs};
 use crate::wire::encode;
 
-/// What happens to a stream at a node that is not what it should be.
+/// How a misbehaving node handles a stream.
 pub type StreamScript = Arc<dyn Fn(BlobBulk, RemoteStream) -> BoxFuture<'static, ()> + Send + Sync>;
 
 #[derive(Clone)]
@@ -236,7 +236,6 @@ impl FabricCluster {
         self.dir(id).join(&name[..1]).join(name)
     }
 
-    /// The insides of a node.
     pub fn store(&self, id: NodeId) -> &Arc<BlobStore> {
         let BlobPlace::Nodes(store, _) = &self.blobs[&id].place else { panic!("not on nodes") };
         store
@@ -261,16 +260,16 @@ pub fn soon() -> Instant {
     Instant::now() + Duration::from_secs(20)
 }
 
-/// Bytes that no other blob has.
+/// Test data that differs for every seed.
 pub fn blob(seed: u8, len: usize) -> Bytes {
     (0..len).map(|i| (i as u8).wrapping_mul(31) ^ seed).collect()
 }
 
-/// Waits until something is so, and says what it waited for.
+/// Waits for a condition, which `what` describes.
 pub async fn until(what: &str, is_so: impl Fn() -> bool) {
     let deadline = soon();
     while !is_so() {
-        assert!(Instant::now() < deadline, "waited in vain until {what}");
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }

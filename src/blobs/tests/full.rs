@@ -13,11 +13,11 @@ const N1: NodeId = NodeId(1);
 const N2: NodeId = NodeId(2);
 const N3: NodeId = NodeId(3);
 
-/// Set in the process of its own that a test of a small disk needs: it mounts one at this folder.
+/// Set in the child process of a test. It names the directory at which the small disk is mounted.
 const SMALL_DISK: &str = "FAASM_TEST_SMALL_DISK";
 
-/// Runs a test of this file in a process that has a disk of 8 MiB for the folders of its nodes, and
-/// that no other process sees. Skips it where that is not allowed.
+/// Runs a test of this file in a child process with a private 8 MiB disk for the directories of its
+/// nodes. Skips the test if mounting is not permitted.
 fn on_a_small_disk(test: &str) {
     let dir = tempfile::tempdir().unwrap();
     let script = "mount -t tmpfs -o size=8m none \"$FAASM_TEST_SMALL_DISK\" && exec \"$0\" \"$@\"";
@@ -38,7 +38,7 @@ fn on_a_small_disk(test: &str) {
     assert!(output.status.success() && text.contains("1 passed"), "{output:?}");
 }
 
-/// A cluster of whose nodes those given are on the small disk.
+/// A cluster in which the nodes in `small` use the small disk.
 async fn cluster(nodes: u64, small: &[NodeId], reserve: u64) -> FabricCluster {
     let options = BlobOptions { reserve_bytes: reserve, ..BlobOptions::default() };
     let mut cluster = FabricCluster::with_options(nodes, options).await;
@@ -92,7 +92,7 @@ async fn full_disk() {
             assert_eq!(cluster.blobs[&N1].get(*hash, soon()).await, Ok(blob(*seed, 900_000)));
         }
         let dir = fs::read_link(cluster.dir(N1)).unwrap();
-        // Written by others meanwhile: the disk itself refuses, half-way.
+        // If other processes fill the disk, the write itself fails halfway.
         let (disk, _) = BlobDisk::open(dir.clone(), 0, Handle::current()).await.unwrap();
         let large = blob(99, 7_000_000);
         for durability in [WriteDurability::Synced, WriteDurability::Relaxed] {
@@ -127,7 +127,7 @@ async fn one_full_disk() {
     cluster.down(N2).await;
     let error = cluster.blobs[&N1].put(blob(99, 900_000), soon()).await.unwrap_err();
     let BlobError::Full(why) = &error else { panic!("{error}") };
-    assert!(why.contains("n3: its disk is full") && why.contains("n2"), "{why}");
+    assert!(why.contains("n3: disk full") && why.contains("n2"), "{why}");
     assert!(staged(&cluster, N3).is_empty());
 }
 

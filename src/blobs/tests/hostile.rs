@@ -19,7 +19,7 @@ use crate::wire::encode;
 const N1: NodeId = NodeId(1);
 const N2: NodeId = NodeId(2);
 
-/// A server of its own, which gives a silent peer `patience`.
+/// A standalone server that aborts a stalled transfer after `timeout`.
 async fn server(patience: Duration) -> (BlobServer, LocalBlobs, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let roles = Arc::new(|_: &BlobHash| BlobRole::Target);
@@ -36,7 +36,7 @@ fn store(server: &BlobServer, hash: BlobHash, len: u64) -> RemoteStream {
     here
 }
 
-/// Waits until the server has room.
+/// Waits until the server is ready to receive.
 async fn go(stream: &mut RemoteStream) {
     assert_eq!(receive_reply(&mut stream.recv).await, Ok(BulkReply::Go));
 }
@@ -44,7 +44,7 @@ async fn go(stream: &mut RemoteStream) {
 async fn refusal(stream: &mut RemoteStream) -> String {
     match receive_reply(&mut stream.recv).await {
         Ok(BulkReply::Refused(why)) => why,
-        other => panic!("not refused: {other:?}"),
+        other => panic!("not rejected: {other:?}"),
     }
 }
 
@@ -56,7 +56,7 @@ async fn a_stream_that_no_honest_peer_opens_is_an_error() {
         [encode(&BlobBulk::Store(hash, MAX_BLOB + 1)), encode(&BlobBulk::Store(hash, u64::MAX))];
     for head in heads {
         let error = server.accept(N2, &head, pipe().1).unwrap_err();
-        assert!(error.why.contains("more than a blob may have"), "{error}");
+        assert!(error.why.contains("exceeds the limit"), "{error}");
     }
     assert!(server.accept(N2, b"no message", pipe().1).is_err());
     assert!(server.lacking(b"no message").is_err());
@@ -72,13 +72,13 @@ async fn bytes_that_are_not_the_blob_or_not_all_of_it_are_not_kept() {
     let mut wrong = store(&server, hash, 6);
     go(&mut wrong).await;
     wrong.send.write_all(b"hOnest").await.unwrap();
-    assert!(refusal(&mut wrong).await.contains("do not have the blob's hash"));
+    assert!(refusal(&mut wrong).await.contains("does not match the blob's hash"));
 
     let mut short = store(&server, hash, 6);
     go(&mut short).await;
     short.send.write_all(b"hon").await.unwrap();
     short.send.shutdown().await.unwrap();
-    assert!(refusal(&mut short).await.contains("sent 3 of 6 bytes"));
+    assert!(refusal(&mut short).await.contains("ended at byte 3 of 6"));
 
     // The right bytes under a wrong length, and then bytes without end: reading stops at the
     // length.
@@ -89,7 +89,7 @@ async fn bytes_that_are_not_the_blob_or_not_all_of_it_are_not_kept() {
         written += 1 << 16;
         assert!(written < 1 << 20, "it goes on reading");
     }
-    assert!(refusal(&mut endless).await.contains("do not have the blob's hash"));
+    assert!(refusal(&mut endless).await.contains("does not match the blob's hash"));
 
     assert_eq!(local.after(None, 1), []);
     let left = walk(dir.path());
@@ -106,10 +106,10 @@ async fn a_peer_that_stalls_is_given_up_and_its_room_is_free_again() {
     let (server, local, _dir) = server(Duration::from_millis(500)).await;
     let hash = BlobHash::of(b"honest");
     for _ in 0..2 {
-        // Announces and sends nothing: given up after the patience and the time for its length.
+        // The peer announces a blob and sends nothing.
         let mut stalled = store(&server, hash, 6);
         go(&mut stalled).await;
-        assert!(refusal(&mut stalled).await.contains("too slow"));
+        assert!(refusal(&mut stalled).await.contains("timed out while receiving"));
     }
     assert_eq!(local.after(None, 1), []);
 }
@@ -153,7 +153,7 @@ async fn the_bytes_on_their_way_are_bounded() {
     let budget = TransferBudget::new();
     let (first, second) = (budget.take(MAX_BLOB).await, budget.take(MAX_BLOB).await);
     let mut third = Box::pin(budget.take(1));
-    assert!(futures_util::poll!(&mut third).is_pending(), "there was room for a third");
+    assert!(futures_util::poll!(&mut third).is_pending(), "the budget admitted a third transfer");
     drop(first);
     assert!(futures_util::poll!(&mut third).is_ready());
     drop(second);
@@ -172,7 +172,7 @@ async fn get_from(script: StreamScript, within: Duration) -> String {
     error.to_string()
 }
 
-/// Answers a fetch with this, hears what the other says, sends these bytes, and ends.
+/// Replies to a fetch with `reply`, waits for the response, sends `bytes` and closes the stream.
 fn answer(reply: BulkReply, bytes: &'static [u8]) -> StreamScript {
     Arc::new(move |_, mut stream| {
         let reply = reply.clone();
@@ -190,9 +190,9 @@ async fn a_peer_that_lies_about_a_blob_is_named_and_nothing_of_it_is_kept() {
     let lies: [(BulkReply, &'static [u8], &str); 6] = [
         (BulkReply::Found(MAX_BLOB + 1), b"", "n2: announced 268435457 bytes"),
         (BulkReply::Found(u64::MAX), b"", "n2: announced 18446744073709551615 bytes"),
-        (BulkReply::Found(6), b"hOnest", "n2: sent bytes that do not have the blob's hash"),
-        (BulkReply::Found(6), b"hon", "n2: sent 3 of 6 bytes"),
-        (BulkReply::Found(0), b"honest", "n2: sent bytes that do not have the blob's hash"),
+        (BulkReply::Found(6), b"hOnest", "n2: the received data does not match"),
+        (BulkReply::Found(6), b"hon", "n2: the stream ended at byte 3 of 6"),
+        (BulkReply::Found(0), b"honest", "n2: the received data does not match"),
         (BulkReply::Stored, b"honest", "n2: malformed"),
     ];
     for (reply, bytes, expected) in lies {
@@ -226,7 +226,7 @@ async fn a_peer_that_never_ends_its_blob_costs_the_deadline_and_is_named() {
     });
     for script in [silent, dripping] {
         let error = get_from(script, Duration::from_millis(100)).await;
-        assert!(error.contains("in time") && error.contains("n2"), "{error}");
+        assert!(error.contains("timed out") && error.contains("n2"), "{error}");
     }
 }
 

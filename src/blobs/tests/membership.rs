@@ -27,15 +27,14 @@ struct BlobLoad {
     tasks: Vec<JoinHandle<()>>,
 }
 
-/// Stores bytes. On a disk that is busy with other things a node may be too slow to count as a
-/// copy: who is told so asks again.
+/// Stores a blob, retrying if a busy disk makes a replica time out.
 async fn put(blobs: &Blobs, bytes: &Bytes) -> BlobHash {
     let until = Instant::now() + Duration::from_secs(60);
     loop {
         match blobs.put(bytes.clone(), soon()).await {
             Ok(hash) => return hash,
             Err(BlobError::TooFewCopies { why, .. }) if Instant::now() < until => {
-                assert!(why.contains("too slow"), "{why}");
+                assert!(why.contains("timed out"), "{why}");
             }
             Err(error) => panic!("a put is not lost: {error}"),
         }
@@ -87,7 +86,7 @@ impl BlobLoad {
         .await;
     }
 
-    /// Ends it; all that was ever stored.
+    /// Stops the clients, and returns everything that they stored.
     async fn stop(self) -> BTreeMap<BlobHash, Bytes> {
         for task in self.tasks {
             assert!(!task.is_finished(), "a client failed: {:?}", task.await);
@@ -139,7 +138,7 @@ async fn grow_and_shrink(copies: usize) {
         ids.retain(|other| *other != id);
         load.use_nodes(&cluster, &ids);
         *cluster.members.lock() = ids.clone();
-        cluster.blobs[&id].leave(soon()).await.expect("its blobs find a place");
+        cluster.blobs[&id].leave(soon()).await.expect("the node should hand over its blobs");
         cluster.down(id).await;
         load.more(20).await;
     }
@@ -230,7 +229,7 @@ async fn a_node_that_has_left_takes_no_blob_any_more_unless_it_stays() {
     cluster.members.lock().retain(|node| *node != n1);
     cluster.blobs[&n1].leave(soon()).await.expect("it has no blobs");
     let refused = transfer::offer(&*remote, n1, hash, &bytes, soon()).await.unwrap_err();
-    assert!(refused.to_string().contains("leaves the cluster"), "{refused}");
+    assert!(refused.to_string().contains("is leaving the cluster"), "{refused}");
     cluster.blobs[&n1].stay();
     assert_eq!(transfer::offer(&*remote, n1, hash, &bytes, soon()).await, Ok(()));
 }

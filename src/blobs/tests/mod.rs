@@ -1,4 +1,4 @@
-//! The component as a whole: several stores over an in-process fabric.
+//! Tests of the whole component: several stores connected by an in-process fabric.
 
 mod bucket;
 mod damage;

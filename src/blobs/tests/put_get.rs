@@ -68,7 +68,7 @@ async fn a_blob_that_nobody_has_is_not_found_and_all_who_were_asked_are_named() 
     let error = cluster.blobs[&N1].get(hash, soon()).await.unwrap_err();
     let BlobError::NotFound(of, why) = &error else { panic!("{error}") };
     assert_eq!(*of, hash);
-    assert!(why.contains("n2: does not have it") && why.contains("n3 is not reach"), "{why}");
+    assert!(why.contains("n2: blob not found") && why.contains("n3 is not reach"), "{why}");
 }
 
 #[tokio::test]
@@ -182,5 +182,5 @@ async fn a_target_that_does_not_answer_is_named_at_the_deadline() {
     let deadline = Instant::now() + Duration::from_millis(200);
     let error = cluster.blobs[&N1].put(blob(7, 1000), deadline).await.unwrap_err();
     let BlobError::TooFewCopies { have: 1, need: 2, why } = &error else { panic!("{error}") };
-    assert!(why.contains("n2: it was too slow"), "{why}");
+    assert!(why.contains("n2: timed out"), "{why}");
 }

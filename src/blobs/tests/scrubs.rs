@@ -14,7 +14,7 @@ const N1: NodeId = NodeId(1);
 const N2: NodeId = NodeId(2);
 const N3: NodeId = NodeId(3);
 
-/// Reads everything all the time.
+/// Options under which the nodes scrub continuously.
 fn restless() -> BlobOptions {
     let period = Duration::from_millis(20);
     BlobOptions { scrub_rate: 1 << 30, scrub_period: period, ..BlobOptions::default() }
