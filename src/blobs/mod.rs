@@ -80,7 +80,9 @@ use store::BlobStore;
 pub enum BlobError {
     #[error("blob {0} was not found on any reachable node: {1}")]
     NotFound(BlobHash, String),
-    #[error("failed to replicate the blob (stored: {have}, required: {need}): {why}")]
+    #[error(
+        "failed to store the blob on a majority of its nodes ({have} of {need} required): {why}"
+    )]
     TooFewCopies {
         have: usize,
         need: usize,
