@@ -1,5 +1,10 @@
-//! The calls of the standard, a file or folder per section. Each has the calls it serves in a table
-//! by name; what is in none is refused by name.
+//! Handlers for the MPI functions, with one directory per section of the standard. Each section
+//! lists its handlers by name in a table. A function that is in no table fails with
+//! `MPI_ERR_UNSUPPORTED_OPERATION`.
+//!
+//! A handler accesses its arguments by their position in the function's C signature. Its error
+//! messages give only the cause, because [`env::raise`] prefixes the function name and the error
+//! class.
 
 pub mod coll;
 pub mod comm;
@@ -10,6 +15,6 @@ pub mod types;
 
 use super::dispatch::HandlerTable;
 
-/// All of them.
+/// The handler tables of all sections except `env`, which has its own list.
 pub const TABLES: &[HandlerTable] =
     &[p2p::TABLE, types::TABLE, comm::TABLE, topo::TABLE, coll::TABLE, coll::OPS];

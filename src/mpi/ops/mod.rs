@@ -1,4 +1,4 @@
-//! The predefined operations of reductions, on bytes as they are packed.
+//! The predefined reduction operations, which work on packed elements.
 
 mod numbers;
 mod quad;
@@ -15,7 +15,6 @@ use numbers::{
 use quad::{HalfFloat, QuadFloat};
 use types::{ElementLayout, TypeClass};
 
-/// A predefined operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReductionOp {
     Sum,
@@ -35,7 +34,6 @@ pub enum ReductionOp {
 }
 
 impl ReductionOp {
-    /// Of a handle.
     pub fn of(handle: i32) -> Option<Self> {
         Some(match handle {
             c::MPI_SUM => Self::Sum,
@@ -56,12 +54,11 @@ impl ReductionOp {
         })
     }
 
-    /// Whether the order of two operands does not matter.
     pub fn commutes(self) -> bool {
         !matches!(self, Self::Replace | Self::NoOp)
     }
 
-    /// Whether the standard defines it on a type.
+    /// Whether the standard defines this operation on the given type.
     pub fn takes(self, basic: BasicType) -> bool {
         use TypeClass::{Byte, CInteger, Complex, FInteger, Floating, Logical, Pair};
         let Some((class, _)) = types::of(basic.handle()) else {
@@ -81,8 +78,8 @@ impl ReductionOp {
         }
     }
 
-    /// Makes each element of `inout` what comes of that of `input` and itself. Both hold elements
-    /// of a type that it [`takes`](Self::takes), as many.
+    /// Computes `inout[i] = input[i] op inout[i]`. Both slices must hold the same number of
+    /// elements, of a type that the operation [`takes`](Self::takes).
     pub fn apply(self, basic: BasicType, input: &[u8], inout: &mut [u8]) {
         if self == Self::Replace {
             let len = input.len().min(inout.len());
@@ -161,7 +158,7 @@ impl ReductionOp {
         }
     }
 
-    /// Of equal values the one with the lower place counts.
+    /// `MPI_MINLOC` and `MPI_MAXLOC`. Among equal values, the lower index wins.
     fn located<T: numbers::LocatedElement>(self, input: &[u8], inout: &mut [u8]) {
         match self {
             Self::Minloc => each(input, inout, |a: T, b: T| T::first(a, b, false)),

@@ -1,50 +1,40 @@
-//! What elements of reductions can do.
+//! The element types of reductions, with one trait for each family of operations.
 
-/// An element in packed bytes.
+/// An element that is stored in little-endian bytes, without padding.
 pub trait PackedElement: Copy {
-    /// Its bytes.
     const SIZE: usize;
-    /// Reads one.
     fn load(bytes: &[u8]) -> Self;
-    /// Writes it.
     fn store(self, bytes: &mut [u8]);
 }
 
-/// What can be added and multiplied.
+/// Supports `MPI_SUM` and `MPI_PROD`. Integers wrap on overflow.
 pub trait ArithmeticElement: PackedElement {
-    /// The sum.
     fn plus(self, other: Self) -> Self;
-    /// The product.
     fn times(self, other: Self) -> Self;
 }
 
-/// What can be compared.
+/// Supports `MPI_MIN` and `MPI_MAX`.
 pub trait OrderedElement: PackedElement {
-    /// Whether it is less.
     fn less(self, other: Self) -> bool;
 }
 
-/// What has bits.
+/// Supports the bitwise operations.
 pub trait BitElement: PackedElement {
-    /// Bits of both.
     fn and(self, other: Self) -> Self;
-    /// Bits of either.
     fn or(self, other: Self) -> Self;
-    /// Bits of one.
     fn xor(self, other: Self) -> Self;
 }
 
-/// What can be true.
+/// Supports the logical operations.
 pub trait LogicalElement: PackedElement {
-    /// Whether it is.
+    /// Whether the value is nonzero.
     fn truth(self) -> bool;
-    /// 1 or 0.
+    /// Converts a boolean to 1 or 0.
     fn of(truth: bool) -> Self;
 }
 
-/// What can be negated.
+/// Can be negated, as complex multiplication requires.
 pub trait SignedElement: ArithmeticElement {
-    /// With the other sign.
     fn negative(self) -> Self;
 }
 
@@ -135,7 +125,7 @@ values!(i8 u8 i16 u16 i32 u32 i64 u64 i128 f32 f64);
 integers!(i8 u8 i16 u16 i32 u32 i64 u64 i128);
 floats!(f32 f64);
 
-/// A complex number.
+/// A real and an imaginary part.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct ComplexNumber<T>(pub T, pub T);
 
@@ -162,7 +152,7 @@ impl<T: SignedElement> ArithmeticElement for ComplexNumber<T> {
     }
 }
 
-/// A value and where it was found.
+/// A value and its index.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct LocatedValue<V, P>(pub V, pub P);
 
@@ -179,9 +169,10 @@ impl<V: PackedElement, P: PackedElement> PackedElement for LocatedValue<V, P> {
     }
 }
 
-/// A value with its place.
+/// Supports `MPI_MINLOC` and `MPI_MAXLOC`.
 pub trait LocatedElement: PackedElement {
-    /// The one with the least value, or the greatest; of equal ones that with the lower place.
+    /// Returns the element with the lesser value, or the greater if `greatest` is set. Among equal
+    /// values, the lower index wins.
     fn first(a: Self, b: Self, greatest: bool) -> Self;
 }
 

@@ -1,14 +1,14 @@
-//! Floating-point numbers that the processor does not have: of 16 and of 128 bits, which is the
-//! `long double` of WebAssembly. Rounded to nearest, ties to even.
+//! Software implementations of IEEE 754 binary16 and binary128; the latter is WebAssembly's
+//! `long double`. Results are rounded to nearest, with ties to even.
 
 use super::numbers::{ArithmeticElement, OrderedElement, PackedElement, SignedElement};
 
-/// One of 16 bits.
+/// A binary16 number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct HalfFloat(pub u16);
 
 impl HalfFloat {
-    /// Its value, which is exact.
+    /// The conversion is exact.
     pub fn wide(self) -> f64 {
         let fraction = f64::from(self.0 & 0x3ff);
         let value = match (self.0 >> 10) & 0x1f {
@@ -20,7 +20,7 @@ impl HalfFloat {
         if self.0 >> 15 == 1 { -value } else { value }
     }
 
-    /// The nearest one.
+    /// Rounds to the nearest binary16 number.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is in range")]
     pub fn nearest(value: f64) -> Self {
         let sign = if value.is_sign_negative() { 0x8000 } else { 0 };
@@ -71,15 +71,14 @@ impl OrderedElement for HalfFloat {
     }
 }
 
-/// Bits of the fraction.
 const FRACTION: u32 = 112;
 const SIGN: u128 = 1 << 127;
 const INFINITY: u128 = 0x7fff << FRACTION;
 const NAN: u128 = INFINITY | (1 << (FRACTION - 1));
-/// Bits kept below the fraction while one is computed.
+/// The guard, round and sticky bits, which are kept below the fraction during a computation.
 const GUARD: u32 = 3;
 
-/// One of 128 bits.
+/// A binary128 number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct QuadFloat(pub u128);
 
@@ -92,7 +91,8 @@ impl QuadFloat {
         self.size() > INFINITY
     }
 
-    /// Its exponent, at least 1, and its digits, with the one before the point.
+    /// Returns the biased exponent, which is at least 1, and the significand, including the
+    /// implicit bit.
     fn parts(self) -> (i32, u128) {
         let exponent = (self.size() >> FRACTION) as i32;
         let fraction = self.0 & ((1 << FRACTION) - 1);
@@ -100,7 +100,7 @@ impl QuadFloat {
     }
 }
 
-/// Shifts right; a lost bit stays visible in the last one.
+/// Shifts right, and sets the lowest bit if any set bit was shifted out.
 fn shift(digits: u128, by: u32) -> u128 {
     match by {
         0 => digits,
@@ -109,7 +109,7 @@ fn shift(digits: u128, by: u32) -> u128 {
     }
 }
 
-/// The nearest number; `digits` have the guard's bits, and at most one too many before the point.
+/// Rounds and encodes a number. `significand` includes the guard bits, and may have one carry bit.
 fn round(sign: u128, exponent: i32, digits: u128) -> QuadFloat {
     let (mut exponent, mut digits) = (exponent, digits);
     if digits >> (FRACTION + GUARD + 1) != 0 {
@@ -189,20 +189,21 @@ impl ArithmeticElement for QuadFloat {
         }
         let (left, right) = (normal(self), normal(other));
         let (high, low) = product(left.1, right.1);
-        // Of 226 bits those that count; what is lost below stays visible.
+        // Keep the top of the 226-bit product, and fold the rest into the sticky bit.
         let digits = (high << 19) | shift(low, 109);
         round(sign, left.0 + right.0 - 0x3fff, digits)
     }
 }
 
-/// The parts, with the first digit before the point.
+/// Returns the exponent and the significand, shifted so that a subnormal number also has a leading
+/// 1.
 fn normal(number: QuadFloat) -> (i32, u128) {
     let (exponent, digits) = number.parts();
     let by = digits.leading_zeros() - (127 - FRACTION);
     (exponent - by.cast_signed(), digits << by)
 }
 
-/// The product in two halves.
+/// Returns the high and low halves of the 256-bit product.
 fn product(a: u128, b: u128) -> (u128, u128) {
     let low = u128::from(u64::MAX);
     let ((a1, a0), (b1, b0)) = ((a >> 64, a & low), (b >> 64, b & low));

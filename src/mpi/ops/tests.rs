@@ -1,4 +1,4 @@
-//! Operations against plain Rust.
+//! Compares the reduction operations with Rust's own arithmetic.
 use super::*;
 
 fn basic(handle: i32) -> Option<BasicType> {

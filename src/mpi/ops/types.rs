@@ -1,27 +1,23 @@
-//! The predefined types by what operations may do with them.
+//! Classifies the predefined datatypes by the operations that are defined on them.
 
 use crate::mpi::constants as c;
 
-/// The standard's groups of types.
+/// The groups of datatypes that the standard defines for reductions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TypeClass {
-    /// Integers of C, and those that several languages share.
+    /// C integers, and the multi-language types such as `MPI_AINT`.
     CInteger,
-    /// Integers of Fortran.
+    /// Fortran integers.
     FInteger,
-    /// Numbers with a point.
     Floating,
-    /// Truth values.
     Logical,
-    /// Complex numbers.
     Complex,
-    /// `MPI_BYTE`.
     Byte,
-    /// A value and where it was found.
+    /// A value and an index, for `MPI_MINLOC` and `MPI_MAXLOC`.
     Pair,
 }
 
-/// How one lies in packed bytes.
+/// The packed representation of an element. `C32` is a complex number of two `F32`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ElementLayout {
     I8,
@@ -50,7 +46,7 @@ pub enum ElementLayout {
     F64F64,
 }
 
-/// Of a type's handle; `None` of what no operation takes.
+/// Returns `None` for a datatype on which no reduction is defined.
 pub fn of(handle: i32) -> Option<(TypeClass, ElementLayout)> {
     integers(handle).or_else(|| others(handle))
 }
@@ -58,7 +54,8 @@ pub fn of(handle: i32) -> Option<(TypeClass, ElementLayout)> {
 fn integers(handle: i32) -> Option<(TypeClass, ElementLayout)> {
     use TypeClass::{Byte, CInteger, FInteger, Logical};
     Some(match handle {
-        // MPI_CHAR is for text, but no other MPI refuses it, and programs count with it.
+        // `MPI_CHAR` is meant for text, but other implementations reduce it, and programs rely on
+        // that.
         c::MPI_CHAR | c::MPI_SIGNED_CHAR | c::MPI_INT8_T => (CInteger, ElementLayout::I8),
         c::MPI_UNSIGNED_CHAR | c::MPI_UINT8_T => (CInteger, ElementLayout::U8),
         c::MPI_SHORT | c::MPI_INT16_T => (CInteger, ElementLayout::I16),

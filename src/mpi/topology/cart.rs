@@ -1,26 +1,23 @@
-//! Grids. Ranks are numbered row by row: the last coordinate changes fastest.
+//! Cartesian grids. Ranks are numbered in row-major order: the last coordinate changes fastest.
 
 use crate::mpi::constants as c;
 
-/// Most dimensions of a grid.
 pub const MOST_DIMS: usize = 1024;
 
-/// A grid.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CartesianGrid {
-    /// How many ranks each dimension has.
+    /// The number of ranks in each dimension.
     pub dims: Vec<u32>,
-    /// Which dimensions are rings.
+    /// Whether each dimension is periodic.
     pub periods: Vec<bool>,
 }
 
 impl CartesianGrid {
-    /// How many ranks it has; `None` when that is not a number of ranks.
+    /// Returns the number of ranks, or `None` on overflow.
     pub fn size(&self) -> Option<u32> {
         self.dims.iter().try_fold(1_u32, |size, dim| size.checked_mul(*dim))
     }
 
-    /// The coordinates of a rank.
     pub fn coords(&self, rank: u32) -> Vec<u32> {
         let mut rest = rank;
         let mut coords = vec![0; self.dims.len()];
@@ -32,7 +29,8 @@ impl CartesianGrid {
         coords
     }
 
-    /// The rank at these coordinates; `None` outside of the grid. In a ring every number is inside.
+    /// Returns the rank at these coordinates, or `None` outside the grid. Periodic dimensions wrap
+    /// around.
     pub fn rank(&self, coords: &[i64]) -> Option<u32> {
         let mut rank = 0_u32;
         for ((dim, ring), coord) in self.dims.iter().zip(&self.periods).zip(coords) {
@@ -46,7 +44,7 @@ impl CartesianGrid {
         Some(rank)
     }
 
-    /// The rank so many steps away in one dimension, or `MPI_PROC_NULL`.
+    /// Returns the rank at a displacement along one dimension, or `MPI_PROC_NULL`.
     pub fn step(&self, rank: u32, direction: usize, steps: i64) -> i32 {
         let mut coords: Vec<i64> = self.coords(rank).into_iter().map(i64::from).collect();
         if let Some(coord) = coords.get_mut(direction) {
@@ -56,14 +54,14 @@ impl CartesianGrid {
         found.unwrap_or(c::MPI_PROC_NULL)
     }
 
-    /// The neighbours: for each dimension the one before and the one after.
+    /// Returns the neighbours in the negative and then the positive direction of each dimension.
     pub fn around(&self, rank: u32) -> Vec<i32> {
         let both = |dim| [self.step(rank, dim, -1), self.step(rank, dim, 1)];
         (0..self.dims.len()).flat_map(both).collect()
     }
 
-    /// The grid of those dimensions that remain; of the ranks in it are those that differ there
-    /// only. Also which of such grids a rank is in, and its rank there.
+    /// Splits the grid into subgrids of the dimensions that `remain`. Returns their shape, the
+    /// index of the subgrid that contains `rank`, and its rank in that subgrid.
     pub fn sub(&self, remain: &[bool], rank: u32) -> (Self, u32, u32) {
         let mut sub = Self::default();
         let (mut which, mut place) = (0, 0);

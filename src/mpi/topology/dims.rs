@@ -1,10 +1,11 @@
-//! Grids for a number of ranks that are as even as they can be.
+//! Balanced factorisation for `MPI_Dims_create`, by branch and bound.
 
-/// Factors of `number`, so many, the largest first, as close to each other as possible: the largest
-/// and the smallest differ by as little as they can, and of such the largest are smallest.
+/// Splits `number` into `count` factors in non-increasing order, minimising the difference between
+/// the largest and the smallest. Among equally good results, it returns the lexicographically
+/// smallest.
 pub fn balanced(number: u32, count: usize) -> Vec<u32> {
     let primes = primes(number);
-    // With a factor for each prime, and ones, nothing is evener.
+    // Using each prime as a factor, padded with ones, is optimal.
     if count >= primes.len() {
         let mut all: Vec<u32> = primes.into_iter().rev().collect();
         all.resize(count, 1);
@@ -17,19 +18,20 @@ pub fn balanced(number: u32, count: usize) -> Vec<u32> {
 }
 
 struct DimsSearch {
-    /// Of the number, the smallest first.
+    /// The divisors of the number, in increasing order.
     divisors: Vec<u32>,
     best: Vec<u32>,
     spread: u32,
 }
 
 impl DimsSearch {
-    /// Tries all that `chosen` may go on with, the smallest largest factors first.
+    /// Tries every way to extend `chosen` by `count` factors of `rest`, none above `max`, in
+    /// lexicographic order.
     fn go(&mut self, rest: u32, count: usize, most: u32, chosen: &mut Vec<u32>) {
         let largest = chosen.first().copied();
         if count == 1 {
             let spread = largest.map_or(0, |largest| largest - rest);
-            // Ties are found in order, so that the first is best.
+            // Candidates come in lexicographic order, so the first of a tie wins.
             if rest <= most && (self.best.is_empty() || spread < self.spread) {
                 self.spread = spread;
                 self.best = chosen.iter().copied().chain([rest]).collect();
@@ -54,7 +56,7 @@ impl DimsSearch {
     }
 }
 
-/// The root, rounded down and up.
+/// Returns the integer root of the given degree, rounded down and rounded up.
 fn root(number: u32, degree: usize) -> (u32, u32) {
     let degree = u32::try_from(degree).unwrap_or(u32::MAX);
     let power = |base: u32| u64::from(base).checked_pow(degree).unwrap_or(u64::MAX);
@@ -70,7 +72,7 @@ fn root(number: u32, degree: usize) -> (u32, u32) {
     (low, if power(low) == u64::from(number) { low } else { low + 1 })
 }
 
-/// The prime factors, the smallest first.
+/// Returns the prime factors in increasing order, with repetitions.
 fn primes(number: u32) -> Vec<u32> {
     let (mut rest, mut factor, mut all) = (number, 2, Vec::new());
     while factor <= rest / factor {
@@ -102,7 +104,7 @@ fn divisors(primes: &[u32]) -> Vec<u32> {
 mod tests {
     use super::*;
 
-    /// All ways to write a number as so many factors, the largest first.
+    /// Returns all factorisations into `count` factors in non-increasing order.
     fn ways(number: u32, count: usize, most: u32) -> Vec<Vec<u32>> {
         if count == 1 {
             return if number <= most { vec![vec![number]] } else { Vec::new() };

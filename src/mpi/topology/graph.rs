@@ -1,16 +1,16 @@
-//! Graphs.
+//! Graph and distributed graph topologies.
 
-/// A graph that every rank knows whole.
+/// A graph that every rank stores completely, in the format of `MPI_Graph_create`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct GraphTopology {
-    /// For each rank where its edges end in `edges`.
+    /// For each rank, the end of its neighbours in `edges`.
     pub index: Vec<u32>,
-    /// The neighbours of all ranks, one after the other.
+    /// The concatenated neighbour lists of all ranks.
     pub edges: Vec<i32>,
 }
 
 impl GraphTopology {
-    /// The neighbours of a rank, in the order given.
+    /// Returns the neighbours of a rank, in the order in which they were specified.
     pub fn neighbours(&self, rank: u32) -> &[i32] {
         let rank = rank as usize;
         let end = self.index.get(rank).copied().unwrap_or(0) as usize;
@@ -19,14 +19,12 @@ impl GraphTopology {
     }
 }
 
-/// A rank's own edges of a graph.
+/// The edges of a distributed graph that start or end at this rank.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct DistGraph {
-    /// From whom edges come.
     pub sources: Vec<i32>,
-    /// To whom edges go.
     pub destinations: Vec<i32>,
-    /// The weights of both, if it has weights.
+    /// The weights of `sources` and of `destinations`, if the graph is weighted.
     pub weights: Option<(Vec<i32>, Vec<i32>)>,
 }
 

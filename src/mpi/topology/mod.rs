@@ -1,4 +1,4 @@
-//! Topologies: how the ranks of a communicator are laid out, and who is whose neighbour.
+//! Virtual topologies: how the ranks of a communicator are arranged, and which are neighbours.
 
 mod cart;
 mod dims;
@@ -10,29 +10,24 @@ pub use graph::{DistGraph, GraphTopology};
 
 use super::constants as c;
 
-/// The layout of a communicator, as one rank knows it.
+/// The topology of a communicator, as one rank stores it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Topology {
-    /// A grid.
     Cart(CartesianGrid),
-    /// A graph that every rank knows whole.
     Graph(GraphTopology),
-    /// A graph of which every rank knows its own edges.
     Dist(DistGraph),
 }
 
-/// A rank's neighbours, in the order of neighbourhood collectives; `MPI_PROC_NULL` beyond the
-/// border of a grid.
+/// A rank's neighbours, in the order that neighbourhood collectives use. A neighbour beyond the
+/// boundary of a grid is `MPI_PROC_NULL`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Neighbours {
-    /// From whom it receives.
     pub sources: Vec<i32>,
-    /// To whom it sends.
     pub destinations: Vec<i32>,
 }
 
 impl Topology {
-    /// What `MPI_Topo_test` calls it.
+    /// The constant that `MPI_Topo_test` returns.
     pub fn kind(&self) -> i32 {
         match self {
             Self::Cart(_) => c::MPI_CART,
@@ -41,8 +36,7 @@ impl Topology {
         }
     }
 
-    /// The neighbours of this rank, which is the own one: of a distributed graph a rank knows no
-    /// others.
+    /// `rank` must be the calling rank, because a distributed graph stores only that rank's edges.
     pub fn neighbours(&self, rank: u32) -> Neighbours {
         match self {
             Self::Cart(cart) => {

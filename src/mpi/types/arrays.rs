@@ -1,37 +1,35 @@
-//! Parts of arrays of several dimensions: what a process has of a distributed array, and a box
-//! within an array.
+//! The type maps of `MPI_Type_create_subarray` and `MPI_Type_create_darray`.
 
 use super::map::{MapBlock, MapJoiner, TypeMap};
 use super::recipe::{DarrayArgs, SubarrayArgs};
 use crate::mpi::constants as c;
 use crate::mpi::error::{MpiError, Result, error};
 
-/// What is taken of one dimension, in elements of it: blocks of `length` from `start`, `full` of
-/// them at `stride`, and one shorter block behind.
+/// The indices selected in one dimension: `full_blocks` blocks of `length` elements, starting at
+/// `start` and `stride` apart, followed by one partial block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct DimensionPart {
     start: i64,
     length: i64,
     full: i64,
     stride: i64,
-    /// Length of the shorter one.
+    /// The length of the partial block.
     rest: i64,
 }
 
 impl SubarrayArgs {
-    /// The type of such a box of elements.
     pub fn map(&self, old: &TypeMap) -> Result<TypeMap> {
         if self.sizes.is_empty() {
-            return error(c::MPI_ERR_ARG, "an array has at least one dimension");
+            return error(c::MPI_ERR_ARG, "an array must have at least one dimension");
         }
         let mut taken = Vec::with_capacity(self.sizes.len());
         for ((size, subsize), start) in self.sizes.iter().zip(&self.subsizes).zip(&self.starts) {
             if *size < 1 || !(1..=*size).contains(subsize) {
-                let why = format!("{subsize} elements of {size} are not a part");
+                let why = format!("invalid subsize {subsize} for a dimension of size {size}");
                 return error(c::MPI_ERR_ARG, why);
             }
             if !(0..=size - subsize).contains(start) {
-                let why = format!("{subsize} elements from {start} are not within {size}");
+                let why = format!("start {start} is out of range for subsize {subsize} of {size}");
                 return error(c::MPI_ERR_ARG, why);
             }
             taken.push(DimensionPart {
@@ -46,24 +44,26 @@ impl SubarrayArgs {
 }
 
 impl DarrayArgs {
-    /// The type of what the process has.
+    /// Builds the type map of the elements that the process owns.
     pub fn map(&self, old: &TypeMap) -> Result<TypeMap> {
         if self.gsizes.is_empty() {
-            return error(c::MPI_ERR_ARG, "an array has at least one dimension");
+            return error(c::MPI_ERR_ARG, "an array must have at least one dimension");
         }
         let product = self.psizes.iter().try_fold(1_i64, |all, each| match each {
             1.. => all.checked_mul(*each),
             _ => None,
         });
         if self.size < 1 || product != Some(i64::from(self.size)) {
-            let why = format!("the grid of processes is not of {} processes", self.size);
+            let why =
+                format!("`array_of_psizes` does not describe a process grid of size {}", self.size);
             return error(c::MPI_ERR_ARG, why);
         }
         if !(0..self.size).contains(&self.rank) {
-            let why = format!("rank {} is not in 0..{}", self.rank, self.size);
+            let why =
+                format!("invalid rank {} for a process grid of size {}", self.rank, self.size);
             return error(c::MPI_ERR_ARG, why);
         }
-        // The grid of processes is always in C's order.
+        // The process grid is always in row-major order.
         let (mut rank, mut below) = (i64::from(self.rank), i64::from(self.size));
         let mut taken = Vec::with_capacity(self.gsizes.len());
         for (dimension, processes) in self.psizes.iter().enumerate() {
@@ -78,7 +78,7 @@ impl DarrayArgs {
         let of = |array: &[i64]| array.get(dimension).copied().unwrap_or(0);
         let (size, darg) = (of(&self.gsizes), of(&self.dargs));
         if size < 1 {
-            return error(c::MPI_ERR_ARG, format!("a dimension of {size} elements"));
+            return error(c::MPI_ERR_ARG, format!("invalid dimension size {size}"));
         }
         let default = darg == i64::from(c::MPI_DISTRIBUTE_DFLT_DARG);
         let kind = i32::try_from(of(&self.distribs)).unwrap_or(0);
@@ -87,13 +87,13 @@ impl DarrayArgs {
                 Ok(DimensionPart { length: size, full: 1, ..DimensionPart::default() })
             }
             c::MPI_DISTRIBUTE_NONE => {
-                error(c::MPI_ERR_ARG, "a dimension that is not distributed has one process")
+                error(c::MPI_ERR_ARG, "MPI_DISTRIBUTE_NONE requires a process count of 1")
             }
             c::MPI_DISTRIBUTE_BLOCK => {
                 let least = size / processes + i64::from(size % processes != 0);
                 let length = if default { least } else { darg };
                 if length < least {
-                    let why = format!("blocks of {length} do not cover {size} elements");
+                    let why = format!("block size {length} does not cover dimension size {size}");
                     return error(c::MPI_ERR_ARG, why);
                 }
                 let start = length.checked_mul(place).unwrap_or(size).min(size);
@@ -103,11 +103,12 @@ impl DarrayArgs {
             c::MPI_DISTRIBUTE_CYCLIC => {
                 let length = if default { 1 } else { darg };
                 if length < 1 {
-                    return error(c::MPI_ERR_ARG, format!("blocks of {length} elements"));
+                    return error(c::MPI_ERR_ARG, format!("invalid block size {length}"));
                 }
-                cyclic(size, length, place, processes).ok_or_else(|| MpiError::arg("too large"))
+                cyclic(size, length, place, processes)
+                    .ok_or_else(|| MpiError::arg("the block size is too large"))
             }
-            _ => error(c::MPI_ERR_ARG, format!("{kind} is no distribution")),
+            _ => error(c::MPI_ERR_ARG, format!("invalid distribution {kind}")),
         }
     }
 }
@@ -126,7 +127,7 @@ fn cyclic(size: i64, length: i64, place: i64, processes: i64) -> Option<Dimensio
     Some(DimensionPart { start, length, full, stride, rest })
 }
 
-/// What is taken of an array of such sizes.
+/// Builds the type map of a selection from an array with the given sizes.
 fn array(old: &TypeMap, sizes: &[i64], taken: &[DimensionPart], order: i32) -> Result<TypeMap> {
     let too_large = || MpiError::arg("the array is too large");
     let mut dimensions: Vec<(i64, DimensionPart)> =
@@ -134,7 +135,7 @@ fn array(old: &TypeMap, sizes: &[i64], taken: &[DimensionPart], order: i32) -> R
     match order {
         c::MPI_ORDER_C => dimensions.reverse(),
         c::MPI_ORDER_FORTRAN => {}
-        _ => return error(c::MPI_ERR_ARG, format!("{order} is no order of an array")),
+        _ => return error(c::MPI_ERR_ARG, format!("invalid array order {order}")),
     }
     let mut map = old.clone();
     let mut pitch = old.extent();

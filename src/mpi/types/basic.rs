@@ -1,15 +1,15 @@
-//! The predefined types: their sizes and alignments as C has them on 32-bit WebAssembly, and their
-//! sizes in the format "external32".
+//! The predefined datatypes, with their sizes and alignments in the wasm32 C ABI and their sizes in
+//! external32.
 
 use std::sync::OnceLock;
 
 use crate::mpi::constants as c;
 
-/// The lowest handle of a predefined type, and how many there may be.
+/// The handles of predefined datatypes lie in a range of `HANDLE_COUNT` values that starts here.
 const FIRST: i32 = c::MPI_DATATYPE_NULL;
 const PLACES: usize = 0x100;
 
-/// A predefined type, by its handle.
+/// A predefined datatype, identified by its handle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct BasicType(i32);
 
@@ -19,11 +19,11 @@ struct BasicTypeRow {
     name: &'static str,
     size: u8,
     align: u8,
-    /// Bytes of one in external32.
+    /// The size in external32.
     external: u8,
-    /// Numbers in it: 2 for complex ones.
+    /// The number of scalars: 2 for a complex number or a pair, otherwise 1.
     numbers: u8,
-    /// Handles of both, for a pair of a value and an index.
+    /// The datatypes of the value and the index, if this is a pair.
     pair: Option<(i32, i32)>,
 }
 
@@ -81,7 +81,7 @@ const PAIRS: &[BasicTypeRow] = &pairs![
     MPI_2INTEGER 8 4 (MPI_INTEGER MPI_INTEGER),
 ];
 
-/// Those that are of another size in external32.
+/// The datatypes that have a different size in external32.
 const OTHERS: &[BasicTypeRow] = &[
     BasicTypeRow { external: 8, ..plain![MPI_AINT 4][0] },
     BasicTypeRow { external: 2, ..plain![MPI_WCHAR 4][0] },
@@ -104,64 +104,55 @@ fn row(handle: i32) -> Option<&'static BasicTypeRow> {
 }
 
 impl BasicType {
-    /// `MPI_BYTE`.
-    pub const BYTE: Self = Self(c::MPI_BYTE);
-
-    /// Of this handle.
     pub fn of(handle: i32) -> Option<Self> {
         row(handle).map(|_| Self(handle))
     }
 
-    /// All of them.
     pub fn all() -> impl Iterator<Item = Self> {
         let rows = [PLAIN, COMPLEX, PAIRS, OTHERS].into_iter().flatten();
         rows.map(|row| Self(row.handle))
     }
 
-    /// The handle.
     pub fn handle(self) -> i32 {
         self.0
     }
 
-    /// Its name in the standard.
     pub fn name(self) -> &'static str {
         row(self.0).map_or("", |row| row.name)
     }
 
-    /// Bytes of data in one: without the gaps of a pair.
+    /// The number of data bytes, excluding the padding of a pair.
     pub fn size(self) -> u64 {
         row(self.0).map_or(0, |row| u64::from(row.size))
     }
 
-    /// What its address is a multiple of.
     pub fn align(self) -> u64 {
         row(self.0).map_or(1, |row| u64::from(row.align))
     }
 
-    /// Bytes of one in external32.
     pub fn external(self) -> u64 {
         row(self.0).map_or(0, |row| u64::from(row.external))
     }
 
-    /// Numbers in one: 2 in a complex one, else 1; for a pair see [`BasicType::pair`].
+    /// The number of scalars: 2 for a complex number or a [pair](BasicType::pair), otherwise 1.
     pub fn numbers(self) -> u64 {
         row(self.0).map_or(1, |row| u64::from(row.numbers))
     }
 
-    /// The value and the index of a pair, such as `MPI_DOUBLE_INT`. In memory the index is at the
-    /// next multiple of its alignment; in packed data it follows at once.
+    /// Returns the value and index types of a pair such as `MPI_DOUBLE_INT`. The index is aligned
+    /// in memory, but directly follows the value in packed data.
     pub fn pair(self) -> Option<(Self, Self)> {
         let (value, index) = row(self.0)?.pair?;
         Some((Self(value), Self(index)))
     }
 
-    /// The pair of this value and this index, if it has a name.
+    /// Returns the predefined pair of these value and index types, if there is one.
     pub fn pair_of(value: Self, index: Self) -> Option<Self> {
         let pair = Some((value.0, index.0));
         PAIRS.iter().find(|row| row.pair == pair).map(|row| Self(row.handle))
     }
 
-    /// Whether it is a number with a sign that is an integer; only such ones get wider.
+    /// Whether the value must be sign-extended in external32. Only `MPI_AINT` is wider there.
     pub(super) fn widens(self) -> bool {
         self.0 == c::MPI_AINT
     }

@@ -1,6 +1,6 @@
-//! Packing and unpacking: bytes of elements between a rank's memory and buffers. Long runs are
-//! copied as such; short ones under one pin of their neighbourhood, so that a column of numbers
-//! moves about as fast as memory allows.
+//! Packing and unpacking, which copy the data of elements between a rank's memory and a contiguous
+//! buffer. A large run is copied directly. Small runs share one pin of the surrounding memory, so
+//! that a strided column is copied at close to memory bandwidth.
 
 use super::Datatype;
 use super::layout::{LayoutVisitor, visit_loop};
@@ -9,18 +9,18 @@ use crate::mpi::constants as c;
 use crate::mpi::error::{MpiError, Result, error};
 use crate::mpi::memory::{RankMemory, outside};
 
-/// Runs of at least this length are copied by themselves.
+/// Runs of at least this many bytes are copied without the shared pin.
 const LONG: u64 = 64 << 10;
-/// Most short runs under one pin, so that it is not held for long.
+/// Bounds how long one pin is held.
 const MOST_RUNS: u64 = 1 << 15;
-/// Bytes that go through the host at once from memory to memory.
+/// The size of the host buffer for copies within guest memory.
 const CHUNK: usize = 256 << 10;
 
 impl Datatype {
-    /// Copies bytes `skip..skip + out.len()` of `count` elements' data out of memory.
+    /// Packs bytes `skip..skip + out.len()` of the data of `count` elements into `out`.
     ///
     /// # Errors
-    /// `MPI_ERR_BUFFER` when they are not all within the memory.
+    /// Fails with `MPI_ERR_BUFFER` if any of the bytes is outside the memory.
     pub fn pack(
         &self,
         memory: &RankMemory,
@@ -40,10 +40,10 @@ impl Datatype {
         self.visit(at, skip, len, &mut to)
     }
 
-    /// Copies such bytes into memory.
+    /// Unpacks `bytes` into the data of `count` elements, starting at byte `skip` of that data.
     ///
     /// # Errors
-    /// As [`Datatype::pack`].
+    /// See [`Datatype::pack`].
     pub fn unpack(
         &self,
         memory: &RankMemory,
@@ -63,10 +63,10 @@ impl Datatype {
         self.visit(at, skip, len, &mut to)
     }
 
-    /// Copies the data of elements to another place of the same memory.
+    /// Packs elements into a buffer in the same memory.
     ///
     /// # Errors
-    /// As [`Datatype::pack`].
+    /// See [`Datatype::pack`].
     pub fn pack_to(&self, memory: &RankMemory, at: u64, count: u64, to: u64) -> Result<()> {
         let len = self.total(count)?;
         if let Some(at) = self.place(at, count, 0, len)? {
@@ -78,10 +78,10 @@ impl Datatype {
         })
     }
 
-    /// Copies the data of elements from another place of the same memory.
+    /// Unpacks elements from a buffer in the same memory.
     ///
     /// # Errors
-    /// As [`Datatype::pack`].
+    /// See [`Datatype::pack`].
     pub fn unpack_from(&self, memory: &RankMemory, from: u64, at: u64, count: u64) -> Result<()> {
         let len = self.total(count)?;
         if let Some(at) = self.place(at, count, 0, len)? {
@@ -93,11 +93,13 @@ impl Datatype {
         })
     }
 
-    /// Bytes of so many elements.
+    /// Returns the number of data bytes in `count` elements.
     pub fn total(&self, count: u64) -> Result<u64> {
         match self.size.checked_mul(count).filter(|all| i64::try_from(*all).is_ok()) {
             Some(all) => Ok(all),
-            None => error(c::MPI_ERR_COUNT, format!("{count} elements are too many")),
+            None => {
+                error(c::MPI_ERR_COUNT, format!("count {count} is too large for this datatype"))
+            }
         }
     }
 
@@ -111,32 +113,33 @@ impl Datatype {
         let mut done = 0;
         while done < len {
             let part = usize::try_from(len - done).unwrap_or(most).min(most);
-            each(done, buffer.get_mut(..part).unwrap_or_default())?;
+            each(done, &mut buffer[..part])?;
             done += part as u64;
         }
         Ok(())
     }
 
-    /// Where such bytes are, if they are one run. Sees that they are not more than there are, and
-    /// can be in one memory.
+    /// Checks that bytes `skip..skip + len` are within the data of `count` elements, and that these
+    /// elements can fit in a memory. Returns the address of the bytes if they are contiguous.
     fn place(&self, at: u64, count: u64, skip: u64, len: u64) -> Result<Option<u64>> {
         let end = skip.checked_add(len).filter(|end| *end <= self.size.saturating_mul(count));
         let Some(end) = end else {
-            return error(c::MPI_ERR_TRUNCATE, "more bytes than the elements have");
+            return error(c::MPI_ERR_TRUNCATE, "the data is larger than the buffer");
         };
         if let Some((by, _)) = self.run(count) {
             return Ok(Some(address(at.cast_signed().wrapping_add(by)) + skip));
         }
-        // Only elements that are touched count: a program may expect less than it has room for.
+        // Only the elements that are accessed count, because a receive count may exceed the
+        // message.
         let elements = i128::from(end.div_ceil(self.size.max(1)));
         let step = i128::from(self.extent).abs();
         if (elements - 1) * step + i128::from(self.true_extent()) > 1 << 32 {
-            return error(c::MPI_ERR_BUFFER, "the elements reach further than a memory does");
+            return error(c::MPI_ERR_BUFFER, "the elements span more than the 4 GiB address space");
         }
         Ok(None)
     }
 
-    /// Shows where such bytes of elements are.
+    /// Passes the positions of data bytes `skip..skip + len` to a visitor.
     pub(super) fn visit<V: LayoutVisitor>(
         &self,
         at: u64,
@@ -148,22 +151,23 @@ impl Datatype {
     }
 }
 
-/// Displacements may be absolute addresses, or differences of such: all wrap as pointers do.
-#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is to wrap")]
+/// Truncates to 32 bits. Displacements may be absolute addresses or differences between them, so
+/// they wrap like guest pointers.
+#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it must wrap")]
 fn address(at: i64) -> u64 {
     u64::from(at as u32)
 }
 
 fn not_within() -> MpiError {
-    MpiError::new(c::MPI_ERR_INTERN, "a run is not within its pin")
+    MpiError::new(c::MPI_ERR_INTERN, "a copied range is outside the pinned memory")
 }
 
-/// A pin of what is near the last run.
+/// A sliding pin of the memory around the most recent run.
 struct PinReach<'a> {
     memory: &'a RankMemory,
     handle: &'a MemoryHandle,
     pin: Option<(u64, MemoryPin<'a>)>,
-    /// Runs until it is let go.
+    /// The number of runs after which the pin is released.
     left: u64,
 }
 
@@ -172,7 +176,8 @@ impl<'a> PinReach<'a> {
         Self { memory, handle: memory.handle(), pin: None, left: 0 }
     }
 
-    /// A pin that has such bytes, at most half of the longest, and where they are in it.
+    /// Returns a pin that covers a range, and the offset of the range in it. `len` must be at most
+    /// half of `MAX_PIN`.
     #[inline]
     fn pin(&mut self, at: u64, len: u64, runs: u64) -> Result<(&MemoryPin<'a>, usize)> {
         let has = |(start, pin): &(u64, MemoryPin<'_>)| {
@@ -189,11 +194,11 @@ impl<'a> PinReach<'a> {
     }
 
     fn pin_near(&mut self, at: u64, len: u64, runs: u64) -> Result<()> {
-        // First let go of the old one: whoever ends the instance waits for it.
+        // Release the old pin first, because an instance that terminates waits for it.
         self.pin = None;
         let longest = MAX_PIN as u64;
         let start = at.saturating_sub(longest.saturating_sub(len) / 2);
-        // At least what is asked for: beyond the memory, that is the error.
+        // Cover at least the requested range, so that pinning fails if it is out of bounds.
         let room = self.handle.len().saturating_sub(start).min(longest).max(at + len - start);
         let room = usize::try_from(room).unwrap_or(usize::MAX);
         self.pin = Some((start, self.handle.pin(start, room).map_err(outside)?));
@@ -201,7 +206,8 @@ impl<'a> PinReach<'a> {
         Ok(())
     }
 
-    /// Shows runs in groups that one pin holds: the first one's place in it, and their number.
+    /// Splits strided runs into groups that fit in one pin. Calls `each` with the pin, the offset
+    /// of the group's first run, and its number of runs.
     fn groups(
         &mut self,
         at: i64,
@@ -229,10 +235,10 @@ impl<'a> PinReach<'a> {
     }
 }
 
-/// Takes bytes out of memory.
+/// A visitor that packs.
 struct GatherCopy<'a, 'b> {
     reach: PinReach<'a>,
-    /// What is still to be filled.
+    /// The part of the output that is not yet filled.
     out: &'b mut [u8],
 }
 
@@ -244,7 +250,7 @@ impl<'b> GatherCopy<'_, 'b> {
                 self.out = rest;
                 Ok(now)
             }
-            None => error(c::MPI_ERR_INTERN, "more bytes than were asked for"),
+            None => error(c::MPI_ERR_INTERN, "the layout has more bytes than the output buffer"),
         }
     }
 }
@@ -278,10 +284,10 @@ impl LayoutVisitor for GatherCopy<'_, '_> {
     }
 }
 
-/// Puts bytes into memory.
+/// A visitor that unpacks.
 struct ScatterCopy<'a, 'b> {
     reach: PinReach<'a>,
-    /// What is still to be put.
+    /// The part of the input that is not yet copied.
     bytes: &'b [u8],
 }
 
@@ -293,7 +299,7 @@ impl<'b> ScatterCopy<'_, 'b> {
                 self.bytes = rest;
                 Ok(now)
             }
-            None => error(c::MPI_ERR_INTERN, "more bytes than were given"),
+            None => error(c::MPI_ERR_INTERN, "the layout has more bytes than the input buffer"),
         }
     }
 }

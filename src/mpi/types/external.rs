@@ -1,5 +1,6 @@
-//! The format "external32" of the standard: big-endian, each type of one size on every machine.
-//! Data is packed as it is and then changed number by number, as its signature says.
+//! The standard's external32 representation, which is big-endian and has the same sizes on every
+//! platform. Data is packed in the native format, and then converted scalar by scalar according to
+//! its type signature.
 
 use super::signature::TypeSignature;
 use super::{BasicType, Datatype};
@@ -7,18 +8,18 @@ use crate::mpi::constants as c;
 use crate::mpi::error::{Result, error};
 use crate::mpi::memory::RankMemory;
 
-/// Bytes that are changed at once.
+/// The maximum number of native bytes in a batch.
 const CHUNK: u64 = 64 << 10;
-/// Most runs of one type that are changed at once.
+/// The maximum number of runs of one basic type in a batch.
 const RUNS: usize = 4096;
 
 impl Datatype {
-    /// Bytes of so many elements in external32.
+    /// Returns the size of `count` elements in external32.
     pub fn external_total(&self, count: u64) -> Result<u64> {
         Ok(self.all(count)?.external)
     }
 
-    /// Packs elements to another place of the memory.
+    /// Packs elements into a buffer in the same memory.
     pub fn pack_external(&self, memory: &RankMemory, at: u64, count: u64, to: u64) -> Result<()> {
         let (mut native, mut external) = (Vec::new(), Vec::new());
         let (mut skip, mut to) = (0, to);
@@ -39,7 +40,7 @@ impl Datatype {
         })
     }
 
-    /// Unpacks elements from another place of the memory.
+    /// Unpacks elements from a buffer in the same memory.
     pub fn unpack_external(
         &self,
         memory: &RankMemory,
@@ -69,11 +70,14 @@ impl Datatype {
     fn all(&self, count: u64) -> Result<TypeSignature> {
         match self.map.signature.repeated(count) {
             Some(all) => Ok(all),
-            None => error(c::MPI_ERR_COUNT, format!("{count} elements are too many")),
+            None => {
+                error(c::MPI_ERR_COUNT, format!("count {count} is too large for this datatype"))
+            }
         }
     }
 
-    /// Shows what elements are made of, pairs in parts, in batches.
+    /// Passes the signature of `count` elements to `each` in bounded batches, with pairs split into
+    /// value and index.
     fn batches(
         &self,
         count: u64,
@@ -114,7 +118,7 @@ fn bytes(each: u64, count: u64, most: usize) -> usize {
     usize::try_from(each * count).unwrap_or(most).min(most)
 }
 
-/// Makes room for a batch in both forms; the sizes.
+/// Sizes the buffers for a batch, and returns its native and external sizes.
 fn resize(batch: &[(BasicType, u64)], native: &mut Vec<u8>, external: &mut Vec<u8>) -> (u64, u64) {
     let sizes = batch.iter().fold((0, 0), |sum, (basic, count)| {
         (sum.0 + basic.size() * count, sum.1 + basic.external() * count)
@@ -124,7 +128,7 @@ fn resize(batch: &[(BasicType, u64)], native: &mut Vec<u8>, external: &mut Vec<u
     sizes
 }
 
-/// Bytes of one number, as it is and in external32.
+/// Returns the native and external size of one scalar.
 fn widths(basic: BasicType) -> (usize, usize) {
     let each = |size: u64| usize::try_from(size / basic.numbers()).unwrap_or(1).max(1);
     (each(basic.size()), each(basic.external()))

@@ -1,32 +1,28 @@
-//! Where the bytes of a type lie, as loops over runs: a run of bytes, a loop of equal pieces at a
-//! stride, or a list of pieces. Runs that touch are one, so that what is contiguous costs nothing
-//! however it was made, and a loop costs the same for any count.
+//! The memory layout of a datatype, as a tree like MPICH's dataloops. A node is a contiguous run, a
+//! strided loop over one child, or a list of children. Adjacent runs are merged, so a contiguous
+//! datatype is a single run however it was constructed, and the size of a loop node does not depend
+//! on its count.
 
 use std::sync::Arc;
 
 use crate::mpi::error::Result;
 
-/// Bytes at a displacement.
+/// A node of the layout tree.
 #[derive(Debug, Clone)]
 pub struct LayoutPiece {
-    /// The displacement.
     pub at: i64,
-    /// How they lie from there.
     pub form: LayoutForm,
 }
 
-/// How bytes lie.
 #[derive(Debug, Clone)]
 pub enum LayoutForm {
-    /// So many, one after the other.
+    /// A number of contiguous bytes.
     Run(u64),
-    /// In equal pieces.
     Loop(Arc<LayoutLoop>),
-    /// In pieces.
     List(Arc<LayoutList>),
 }
 
-/// Equal pieces at a stride.
+/// `count` copies of a node, `stride` bytes apart.
 #[derive(Debug)]
 pub struct LayoutLoop {
     count: u64,
@@ -42,27 +38,26 @@ impl LayoutLoop {
     }
 }
 
-/// Pieces in order, and where each ends in the data.
+/// A sequence of nodes, with the offset in the packed data at which each one ends.
 #[derive(Debug)]
 pub struct LayoutList {
     pieces: Vec<LayoutPiece>,
     ends: Vec<u64>,
 }
 
-/// Who is shown where bytes lie, in the order of the data. Addresses are modulo 2^64.
+/// Receives the positions of data bytes, in packing order. Addresses are modulo 2^64.
 pub trait LayoutVisitor {
-    /// So many bytes at an address.
+    /// Visits `len` contiguous bytes.
     fn run(&mut self, at: i64, len: u64) -> Result<()>;
 
-    /// `count` times `len` bytes, `stride` apart.
+    /// Visits `count` runs of `len` bytes, `stride` apart.
     fn strided(&mut self, at: i64, stride: i64, len: u64, count: u64) -> Result<()>;
 }
 
 impl LayoutPiece {
-    /// No bytes.
     pub const EMPTY: Self = Self { at: 0, form: LayoutForm::Run(0) };
 
-    /// Bytes of data.
+    /// The number of data bytes.
     pub fn size(&self) -> u64 {
         match &self.form {
             LayoutForm::Run(len) => *len,
@@ -71,7 +66,7 @@ impl LayoutPiece {
         }
     }
 
-    /// Where the bytes are when they are one run.
+    /// Returns the displacement and length if the node is a single run.
     pub fn as_run(&self) -> Option<(i64, u64)> {
         match self.form {
             LayoutForm::Run(len) => Some((self.at, len)),
@@ -79,12 +74,12 @@ impl LayoutPiece {
         }
     }
 
-    /// The same bytes elsewhere.
     pub fn shifted(&self, by: i64) -> Self {
         Self { at: self.at.wrapping_add(by), form: self.form.clone() }
     }
 
-    /// Such pieces at a stride. The caller has seen that the size of all fits.
+    /// Repeats the node at a stride. The caller must have checked that the total size does not
+    /// overflow.
     pub fn repeated(&self, count: u64, stride: i64) -> Self {
         if count == 0 || self.size() == 0 {
             return Self::EMPTY;
@@ -108,7 +103,7 @@ impl LayoutPiece {
         }
     }
 
-    /// Shows bytes `skip..skip + len` of the data when displacement 0 is at `base`.
+    /// Visits bytes `skip..skip + len` of the data, with displacement 0 at address `base`.
     pub fn visit<V: LayoutVisitor>(
         &self,
         base: i64,
@@ -126,7 +121,7 @@ impl LayoutPiece {
     }
 }
 
-/// The same for pieces at a stride, as many as that needs.
+/// Visits bytes `skip..skip + len` of an unbounded repetition of a node at a stride.
 pub fn visit_loop<V: LayoutVisitor>(
     each: &LayoutPiece,
     stride: i64,
@@ -186,14 +181,14 @@ impl LayoutList {
     }
 }
 
-/// Makes a piece of pieces, in order.
+/// Concatenates nodes into one.
 #[derive(Debug, Default)]
 pub struct LayoutLister {
     pieces: Vec<LayoutPiece>,
 }
 
 impl LayoutLister {
-    /// Adds one.
+    /// Appends a node, and merges it with the previous one if both are adjacent runs.
     pub fn push(&mut self, piece: LayoutPiece) {
         if piece.size() == 0 {
             return;
@@ -208,7 +203,7 @@ impl LayoutLister {
         self.pieces.push(piece);
     }
 
-    /// Them all. The caller has seen that the size of all fits.
+    /// The caller must have checked that the total size does not overflow.
     pub fn finish(mut self) -> LayoutPiece {
         if let Some(regular) = self.regular() {
             return regular;
@@ -229,7 +224,7 @@ impl LayoutLister {
         }
     }
 
-    /// Equal runs at equal strides are a loop.
+    /// Returns a loop if the nodes are equal runs at a constant stride.
     fn regular(&self) -> Option<LayoutPiece> {
         let [first, second, ..] = self.pieces.as_slice() else { return None };
         let (at, len) = first.as_run()?;

@@ -1,4 +1,4 @@
-//! The constructors.
+//! Builds derived datatypes from their constructor arguments.
 
 use super::map::{MapBlock, MapJoiner, TypeMap};
 use super::{
@@ -7,11 +7,11 @@ use super::{
 use crate::mpi::constants as c;
 use crate::mpi::error::{MpiError, Result, error};
 
-/// What every type costs beside its numbers.
+/// The fixed amount that each datatype charges to the budget, in addition to its arguments.
 const OWN: u64 = 16;
 
 impl Datatype {
-    /// A new type of these, by a call with `_c` if `large`.
+    /// Creates a derived datatype. `large` records that a large-count (`_c`) function was used.
     pub fn make(
         recipe: TypeRecipe,
         parts: Vec<Self>,
@@ -20,12 +20,15 @@ impl Datatype {
     ) -> Result<Self> {
         let depth = 1 + parts.iter().map(|part| part.depth).max().unwrap_or(0);
         if depth > MAX_DEPTH {
-            let why = format!("types are made of types at most {MAX_DEPTH} times");
+            let why = format!("the datatype is nested more than {MAX_DEPTH} levels deep");
             return error(c::MPI_ERR_NO_MEM, why);
         }
         let cost = OWN + recipe.len() as u64 + parts.len() as u64;
         let Some(share) = budget.take(cost) else {
-            let why = format!("the types of a rank keep at most {MAX_NUMBERS} numbers");
+            let why = format!(
+                "the datatypes of this rank exceed the limit of {MAX_NUMBERS} constructor \
+                 arguments; free those that are unused"
+            );
             return error(c::MPI_ERR_NO_MEM, why);
         };
         let map = map(&recipe, &parts)?;
@@ -40,7 +43,7 @@ impl Datatype {
 fn map(recipe: &TypeRecipe, parts: &[Datatype]) -> Result<TypeMap> {
     let old = || match parts.first() {
         Some(part) => Ok(&part.map),
-        None => error(c::MPI_ERR_TYPE, "made of no type"),
+        None => error(c::MPI_ERR_TYPE, "the constructor has no input datatype"),
     };
     match recipe {
         TypeRecipe::Named | TypeRecipe::Dup => old().cloned(),
@@ -70,7 +73,7 @@ fn map(recipe: &TypeRecipe, parts: &[Datatype]) -> Result<TypeMap> {
         | TypeRecipe::F90Complex { .. }
         | TypeRecipe::F90Integer { .. } => match find_f90(recipe) {
             Some(basic) => Ok(TypeMap::basic(basic)),
-            None => error(c::MPI_ERR_ARG, "no type of Fortran has that precision and range"),
+            None => error(c::MPI_ERR_ARG, "no Fortran type has the requested precision and range"),
         },
     }
 }
@@ -85,7 +88,7 @@ fn blocks(old: &TypeMap, lengths: &[i64], at: &[i64], unit: i64) -> Result<TypeM
     let mut block = MapBlock::of(old, 0)?;
     for (n, at) in lengths.iter().zip(at) {
         let n = length(*n)?;
-        // Equal ones that follow one another are kept once.
+        // Consecutive blocks of the same length share one layout.
         if block.count != n {
             block = MapBlock::of(old, n)?;
         }
@@ -104,19 +107,19 @@ fn equal_blocks(old: &TypeMap, blocklength: i64, at: &[i64], unit: i64) -> Resul
 }
 
 fn count(n: i64) -> Result<u64> {
-    u64::try_from(n).map_err(|_| MpiError::new(c::MPI_ERR_COUNT, format!("{n} is no count")))
+    u64::try_from(n).map_err(|_| MpiError::new(c::MPI_ERR_COUNT, format!("invalid count {n}")))
 }
 
 fn length(n: i64) -> Result<u64> {
-    u64::try_from(n).map_err(|_| MpiError::arg(format!("{n} is no length of a block")))
+    u64::try_from(n).map_err(|_| MpiError::arg(format!("invalid block length {n}")))
 }
 
 fn too_far() -> MpiError {
     MpiError::arg("a displacement is too large")
 }
 
-/// The predefined type that has the precision and range asked for, as decimal digits and exponent;
-/// `MPI_UNDEFINED` asks for nothing.
+/// Returns the smallest predefined type with the requested decimal precision and exponent range.
+/// For real and complex types, one of the two may be `MPI_UNDEFINED`.
 pub fn find_f90(recipe: &TypeRecipe) -> Option<BasicType> {
     let within = |asked: i32, most: i32| asked == c::MPI_UNDEFINED || (0..=most).contains(&asked);
     let real = |p: i32, r: i32, handles: [i32; 3]| {

@@ -1,46 +1,40 @@
-//! A type as the standard defines it, by its type map, in short: bounds, where the bytes lie, and
-//! of which predefined types they are. All constructors are made of three steps: repeat, shift,
-//! join. Every step is checked: nothing gets larger than fits.
+//! A compact form of the standard's type map: bounds, memory layout and type signature. All
+//! constructors are built from three steps, repeat, shift and join, each of which checks for
+//! overflow.
 
 use super::BasicType;
 use super::layout::{LayoutLister, LayoutPiece};
 use super::signature::{SignatureJoiner, TypeSignature};
 use crate::mpi::error::{MpiError, Result};
 
-/// Bounds are within plus and minus this, so that sums and differences of them fit.
+/// Limits the magnitude of bounds, so that their sums and differences cannot overflow.
 const MOST: i64 = 1 << 61;
 
-/// Where a type begins and ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TypeBounds {
-    /// Of the data: the first byte, and behind the last.
+    /// The true bounds: the offset of the first data byte and of the end of the data.
     data: Option<(i64, i64)>,
-    /// What the program said, here or of a part.
+    /// Explicit bounds, from resizing this datatype or one of its components.
     marks: Option<(i64, i64)>,
-    /// The largest alignment of a part.
+    /// The largest alignment of any component.
     align: i64,
 }
 
-/// A type's bounds, the places of its bytes, and their predefined types.
 #[derive(Debug, Clone)]
 pub struct TypeMap {
-    /// Where it begins and ends.
     pub bounds: TypeBounds,
-    /// Where its bytes lie.
     pub piece: LayoutPiece,
-    /// What they are.
     pub signature: TypeSignature,
 }
 
 impl TypeBounds {
     const NONE: Self = Self { data: None, marks: None, align: 1 };
 
-    /// The lower bound.
     pub fn lb(&self) -> i64 {
         self.marks.or(self.data).map_or(0, |(lb, _)| lb)
     }
 
-    /// The upper bound: without a mark, the end of the data with what alignment adds.
+    /// The explicit upper bound, or else the end of the data, padded for alignment.
     pub fn ub(&self) -> i64 {
         match (self.marks, self.data) {
             (Some((_, ub)), _) => ub,
@@ -52,7 +46,7 @@ impl TypeBounds {
         }
     }
 
-    /// Of the data only.
+    /// The true bounds, which are both 0 if there is no data.
     pub fn data(&self) -> (i64, i64) {
         self.data.unwrap_or((0, 0))
     }
@@ -76,7 +70,6 @@ impl TypeBounds {
         self.align = self.align.max(other.align);
     }
 
-    /// Of so many at a stride.
     fn repeated(&self, count: u64, stride: i64) -> Result<Self> {
         let Some(last) = count.checked_sub(1) else { return Ok(Self::NONE) };
         let last = fits(i64::try_from(last).ok().and_then(|last| last.checked_mul(stride)))?;
@@ -92,11 +85,10 @@ fn fits(value: Option<i64>) -> Result<i64> {
 }
 
 fn too_large() -> MpiError {
-    MpiError::arg("the type would be larger than 2^61 bytes")
+    MpiError::arg("the datatype would be larger than 2^61 bytes")
 }
 
 impl TypeMap {
-    /// Of a predefined type.
     pub fn basic(basic: BasicType) -> Self {
         let mut map = MapJoiner::default();
         let align = i64::try_from(basic.align()).unwrap_or(1);
@@ -112,36 +104,29 @@ impl TypeMap {
             let data = Some((at, at + len.cast_signed()));
             map.bounds.join(&TypeBounds { data, marks: None, align });
         }
-        let signature = TypeSignature::basics(basic, 1).unwrap_or(TypeSignature::EMPTY);
+        let signature = TypeSignature::basics(basic, 1).expect("one element cannot overflow");
         Self { signature, ..map.finish() }
     }
 
-    /// From one to the next.
     pub fn extent(&self) -> i64 {
         self.bounds.ub() - self.bounds.lb()
     }
 
-    /// So many at a stride.
+    /// Returns `count` copies, `stride` bytes apart.
     pub fn repeated(&self, count: u64, stride: i64) -> Result<Self> {
         let signature = self.signature.repeated(count).ok_or_else(too_large)?;
         let bounds = self.bounds.repeated(count, stride)?;
         Ok(Self { bounds, piece: self.piece.repeated(count, stride), signature })
     }
 
-    /// The same elsewhere.
-    pub fn shifted(&self, by: i64) -> Result<Self> {
-        let bounds = self.bounds.moved(by, by)?;
-        Ok(Self { bounds, piece: self.piece.shifted(by), signature: self.signature.clone() })
-    }
-
-    /// With such bounds.
+    /// Sets explicit bounds.
     pub fn resized(&self, lb: i64, extent: i64) -> Result<Self> {
         let marks = Some((fits(Some(lb))?, fits(lb.checked_add(extent))?));
         Ok(Self { bounds: TypeBounds { marks, ..self.bounds }, ..self.clone() })
     }
 }
 
-/// Joins maps, in order.
+/// Concatenates type maps.
 #[derive(Debug)]
 pub struct MapJoiner {
     bounds: TypeBounds,
@@ -157,7 +142,7 @@ impl Default for MapJoiner {
 }
 
 impl MapJoiner {
-    /// Adds what `block` made of one map of so many copies, moved.
+    /// Appends a block at a displacement. `block` must have been built from `map`.
     pub fn push(&mut self, map: &TypeMap, block: &MapBlock, by: i64) -> Result<()> {
         self.signature.push(&map.signature, block.count).ok_or_else(too_large)?;
         self.bounds.join(&block.bounds.moved(by, by)?);
@@ -165,26 +150,23 @@ impl MapJoiner {
         Ok(())
     }
 
-    /// Them all.
     pub fn finish(self) -> TypeMap {
         let (piece, signature) = (self.pieces.finish(), self.signature.finish());
         TypeMap { bounds: self.bounds, piece, signature }
     }
 }
 
-/// So many copies of a map, one behind the other.
+/// Consecutive copies of a type map, one extent apart.
 #[derive(Debug)]
 pub struct MapBlock {
-    /// How many.
     pub count: u64,
     bounds: TypeBounds,
     piece: LayoutPiece,
 }
 
 impl MapBlock {
-    /// Of a map.
     pub fn of(map: &TypeMap, count: u64) -> Result<Self> {
-        // The signature's own sum also says that the size fits.
+        // Repeating the signature checks that the total size does not overflow.
         map.signature.repeated(count).ok_or_else(too_large)?;
         let bounds = map.bounds.repeated(count, map.extent())?;
         Ok(Self { count, bounds, piece: map.piece.repeated(count, map.extent()) })

@@ -1,19 +1,21 @@
-//! Datatypes: how elements lie in memory, what they mean, what they were made of. Nothing here
-//! knows of ranks or calls.
+//! MPI datatypes: their memory layout, type signature and constructor arguments. This module does
+//! not depend on ranks or calls.
 //!
-//! | part | what it is |
+//! | File | Responsibility |
 //! |---|---|
-//! | `basic` | the predefined types |
-//! | `recipe` | the arguments of a constructor, kept for the program to ask for |
-//! | `map` | a type map in short, and the three steps that all constructors are made of |
-//! | `layout` | where the bytes lie, as loops over runs |
-//! | `signature` | of which predefined types the data is |
-//! | `arrays` | parts of arrays of several dimensions |
-//! | `copy` | packing and unpacking |
-//! | `external` | the format "external32" |
+//! | `basic` | The predefined datatypes |
+//! | `recipe` | Constructor arguments, kept for `MPI_Type_get_contents` |
+//! | `make` | Builds a derived datatype from its constructor arguments |
+//! | `map` | A compact type map, and the steps from which all constructors are built |
+//! | `layout` | The positions of the data, as loops over contiguous runs |
+//! | `signature` | The sequence of predefined types in the data |
+//! | `arrays` | Subarrays and distributed arrays |
+//! | `copy` | Packing and unpacking |
+//! | `external` | The external32 representation |
 //!
-//! A type costs memory by the numbers that its constructor was given, never by its counts, and a
-//! rank's types together at most [`MAX_NUMBERS`] of them.
+//! The host memory that a datatype uses depends on the number of its constructor arguments, never
+//! on the values of its counts. The datatypes of a rank store at most [`MAX_NUMBERS`] arguments in
+//! total.
 
 mod arrays;
 mod basic;
@@ -39,24 +41,24 @@ pub use recipe::{ContentsNumbers, DarrayArgs, SubarrayArgs, TypeRecipe};
 use super::constants as c;
 use crate::budget::{ByteBudget, ByteShare};
 
-/// Most numbers and types that constructors keep for all types of a rank: each takes up to 50
-/// bytes of the host.
+/// The maximum number of constructor arguments (integers and datatypes) that a rank's datatypes may
+/// store. Each uses up to 50 bytes of host memory.
 pub const MAX_NUMBERS: u64 = 4 << 20;
-/// Most types within one another, so that walking them needs little stack.
+/// The maximum nesting depth of datatypes, which bounds the stack that a traversal needs.
 pub const MAX_DEPTH: u32 = 200;
 
-/// A datatype. Cheap to clone; never changes.
+/// An immutable datatype, which is cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Datatype(TypeHold);
 
 #[derive(Debug, Clone)]
 enum TypeHold {
-    /// A predefined one: not counted, as all ranks use the same ones.
+    /// Has no reference count, because all ranks share it.
     Fixed(&'static DatatypeInner),
     Made(Arc<DatatypeInner>),
 }
 
-/// What a datatype is; only its own methods look inside.
+/// The contents of a [`Datatype`], which are accessed through its methods.
 #[derive(Debug)]
 pub struct DatatypeInner {
     map: TypeMap,
@@ -65,7 +67,7 @@ pub struct DatatypeInner {
     named: Option<BasicType>,
     recipe: TypeRecipe,
     parts: Vec<Datatype>,
-    /// Whether it was made by a call with `_c`.
+    /// Whether a large-count (`_c`) function created it.
     large: bool,
     depth: u32,
     _share: Option<ByteShare>,
@@ -82,7 +84,7 @@ impl std::ops::Deref for Datatype {
     }
 }
 
-/// The same object, not only the same layout.
+/// Compares identity, not layout.
 impl PartialEq for Datatype {
     fn eq(&self, other: &Self) -> bool {
         std::ptr::eq::<DatatypeInner>(&**self, &**other)
@@ -92,7 +94,6 @@ impl PartialEq for Datatype {
 impl Eq for Datatype {}
 
 impl Datatype {
-    /// A predefined one, by its handle.
     pub fn predefined(handle: i32) -> Option<Self> {
         static ALL: OnceLock<Vec<Option<DatatypeInner>>> = OnceLock::new();
         let all = ALL.get_or_init(|| {
@@ -103,32 +104,28 @@ impl Datatype {
         Some(Self(TypeHold::Fixed(all.get(place)?.as_ref()?)))
     }
 
-    /// `MPI_BYTE`.
+    /// Returns `MPI_BYTE`.
     pub fn byte() -> Self {
-        static BYTE: OnceLock<DatatypeInner> = OnceLock::new();
-        let own = || {
-            Self(TypeHold::Fixed(BYTE.get_or_init(|| DatatypeInner::predefined(BasicType::BYTE))))
-        };
-        Self::predefined(c::MPI_BYTE).unwrap_or_else(own)
+        Self::predefined(c::MPI_BYTE).expect("MPI_BYTE is a predefined datatype")
     }
 
-    /// Which predefined one it is, if it is one itself.
+    /// Returns the predefined type if this datatype is itself predefined.
     pub fn named(&self) -> Option<BasicType> {
         self.named
     }
 
-    /// Which predefined one it is made of, if all its elements are of one. A pair such as
-    /// `MPI_DOUBLE_INT` is one; see [`BasicType::pair`].
+    /// Returns the predefined type of which all the data consists, if there is only one. A pair
+    /// such as `MPI_DOUBLE_INT` counts as one type; see [`BasicType::pair`].
     pub fn basic(&self) -> Option<BasicType> {
         self.map.signature.basic()
     }
 
-    /// Bytes of data in one element.
+    /// The number of data bytes in one element.
     pub fn size(&self) -> u64 {
         self.size
     }
 
-    /// From one element to the next, in bytes.
+    /// The distance in bytes between consecutive elements.
     pub fn extent(&self) -> i64 {
         self.extent
     }
@@ -138,18 +135,18 @@ impl Datatype {
         self.map.bounds.lb()
     }
 
-    /// Where the data of an element begins.
+    /// The offset of the first data byte of an element.
     pub fn true_lb(&self) -> i64 {
         self.map.bounds.data().0
     }
 
-    /// From where the data of an element begins to where it ends.
+    /// The distance from the first data byte of an element to the end of its data.
     pub fn true_extent(&self) -> i64 {
         let (lb, ub) = self.map.bounds.data();
         ub - lb
     }
 
-    /// Whether the data of any number of elements is one run of bytes from their address on.
+    /// Whether the data of any number of elements is contiguous and starts at the buffer address.
     pub fn is_contiguous(&self) -> bool {
         match self.map.piece.as_run() {
             Some((at, len)) => at == 0 && u64::try_from(self.extent) == Ok(len),
@@ -157,27 +154,26 @@ impl Datatype {
         }
     }
 
-    /// Where the data of `count` elements is, from their address, if it is one run: its place and
-    /// length.
+    /// Returns the offset and length of the data of `count` elements, if it is contiguous.
     pub fn run(&self, count: u64) -> Option<(i64, u64)> {
         let (at, len) = self.map.piece.as_run()?;
         let one = count <= 1 || u64::try_from(self.extent) == Ok(len);
         if one { Some((at, len.checked_mul(count)?)) } else { None }
     }
 
-    /// How many predefined types `bytes` bytes of elements of this type are, where a pair is two;
-    /// `None` when the last one is not whole. For `MPI_Get_elements`.
+    /// Returns the number of basic elements in `bytes` bytes of data, for `MPI_Get_elements`. A
+    /// pair counts as two. Returns `None` if the last one is incomplete.
     pub fn elements_in(&self, bytes: u64) -> Option<u64> {
         self.map.signature.elements_in(bytes)
     }
 
-    /// How many predefined types are in one element.
+    /// The number of basic elements in one element of this datatype.
     pub fn elements(&self) -> u64 {
         self.map.signature.elements
     }
 
-    /// How many elements of this type `bytes` bytes are; `None` when the last is not whole. For
-    /// `MPI_Get_count`.
+    /// Returns the number of elements in `bytes` bytes of data, for `MPI_Get_count`. Returns `None`
+    /// if the last one is incomplete.
     pub fn count_in(&self, bytes: u64) -> Option<u64> {
         match (bytes, self.size) {
             (0, _) => Some(0),
@@ -186,33 +182,33 @@ impl Datatype {
         }
     }
 
-    /// Bytes to send so that a receiver sees `elements` predefined types of this type; `None` when
-    /// that is too many. For `MPI_Status_set_elements`.
+    /// Returns the size of the first `elements` basic elements, for `MPI_Status_set_elements`.
+    /// Returns `None` on overflow.
     pub fn bytes_of(&self, elements: u64) -> Option<u64> {
         self.map.signature.bytes_of(elements)
     }
 
-    /// The predefined types of one element, in order, with how many of each follow one another.
+    /// The run-length encoded type signature of one element.
     pub fn signature(&self) -> impl Iterator<Item = (BasicType, u64)> {
         self.map.signature.runs()
     }
 
-    /// How it was made.
+    /// The constructor and its arguments.
     pub fn recipe(&self) -> &TypeRecipe {
         &self.recipe
     }
 
-    /// Whether that was by a call with `_c`.
+    /// Whether a large-count (`_c`) function created this datatype.
     pub fn is_large(&self) -> bool {
         self.large
     }
 
-    /// The types that it was made of.
+    /// The datatypes from which this one was constructed.
     pub fn parts(&self) -> &[Datatype] {
         &self.parts
     }
 
-    /// Bytes of one element in external32.
+    /// The size of one element in external32.
     pub fn external_size(&self) -> u64 {
         self.map.signature.external
     }
@@ -235,7 +231,7 @@ impl DatatypeInner {
     }
 }
 
-/// How many numbers the types of a rank may keep, and how many they do.
+/// Limits the number of constructor arguments that a rank's datatypes store.
 #[derive(Debug, Clone)]
 pub struct TypeBudget(Arc<ByteBudget>);
 
@@ -250,7 +246,6 @@ impl TypeBudget {
         self.0.share(numbers)
     }
 
-    /// Numbers kept now.
     pub fn used(&self) -> u64 {
         self.0.used()
     }

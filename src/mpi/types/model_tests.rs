@@ -1,12 +1,12 @@
-//! Random types against the standard's definition taken at its word: a type map is a list of
-//! predefined types at displacements, and a constructor copies lists.
+//! Compares random datatypes with a naive model of the standard's definition, in which a type map
+//! is a list of predefined types with displacements and a constructor copies lists.
 
 use super::layout::LayoutVisitor;
 use super::{BasicType, DarrayArgs, Datatype, SubarrayArgs, TypeBudget, TypeRecipe};
 use crate::mpi::constants as c;
 use crate::mpi::error::Result;
 
-/// A type map, with the bounds that a program gave.
+/// A type map, with its explicit bounds, if any.
 #[derive(Debug, Clone, Default)]
 struct TypeModel {
     entries: Vec<(BasicType, i64)>,
@@ -56,7 +56,7 @@ impl TypeModel {
         self.entries.iter().map(|entry| entry.0.size()).sum()
     }
 
-    /// Adds a copy of another, moved.
+    /// Appends a displaced copy of another type map.
     fn add(&mut self, other: &Self, by: i64) {
         self.entries.extend(other.entries.iter().map(|(basic, at)| (*basic, at + by)));
         if let Some((lb, ub)) = other.marks {
@@ -65,12 +65,12 @@ impl TypeModel {
         }
     }
 
-    /// Adds copies one behind the other.
+    /// Appends consecutive copies of another type map.
     fn add_block(&mut self, other: &Self, count: i64, by: i64) {
         (0..count).for_each(|n| self.add(other, by + n * other.extent()));
     }
 
-    /// The addresses of all bytes of so many elements, in the order of the data.
+    /// Returns the addresses of all data bytes of `count` elements, in packing order.
     fn bytes(&self, count: i64) -> Vec<i64> {
         let starts = (0..count).map(|n| n * self.extent());
         let entries = |start| self.entries.iter().map(move |entry| (start, *entry));
@@ -124,7 +124,7 @@ impl TypeModel {
         made
     }
 
-    /// All elements of an array whose indices are taken.
+    /// Builds the type map of the array elements whose indices are selected.
     fn array(old: &Self, sizes: &[i64], order: i32, taken: &dyn Fn(usize, i64) -> bool) -> Self {
         let mut made = Self::default();
         let plain = Self { marks: None, ..old.clone() };
@@ -172,7 +172,7 @@ fn owns(array: &DarrayArgs, dimension: usize, index: i64) -> bool {
     }
 }
 
-/// Numbers that depend on the seed only.
+/// A deterministic random number generator.
 struct SeededDice(u64);
 
 impl SeededDice {
@@ -276,7 +276,7 @@ impl SeededDice {
     }
 }
 
-/// Notes the addresses of all bytes shown.
+/// Records the address of every visited byte.
 #[derive(Default)]
 struct ByteAddresses(Vec<i64>);
 
@@ -354,7 +354,7 @@ fn random_types_are_what_the_standards_type_maps_say() {
             same(&datatype, &model, &mut dice, seed);
         }
     }
-    assert_eq!(budget.used(), 0, "what types keep is given back when they are gone");
+    assert_eq!(budget.used(), 0, "dropped datatypes should release their budget");
 }
 
 #[test]

@@ -1,10 +1,9 @@
-//! How a type was made: the arguments of its constructor, and what the standard's calls tell of
-//! them.
+//! The constructor arguments of a datatype, and their encoding for `MPI_Type_get_contents`.
 
 use crate::mpi::constants as c;
 
-/// A constructor with its arguments, but for the types it is made of. Counts and lengths are
-/// checked by [`Datatype::make`](super::Datatype::make).
+/// A datatype constructor and its arguments, except for the input datatypes.
+/// [`Datatype::make`](super::Datatype::make) validates the counts and lengths.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TypeRecipe {
     Named,
@@ -46,19 +45,19 @@ pub struct DarrayArgs {
     pub order: i32,
 }
 
-/// The numbers of `MPI_Type_get_contents`.
+/// The integer arrays that `MPI_Type_get_contents` returns.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ContentsNumbers {
     /// `array_of_integers`.
     pub integers: Vec<i64>,
     /// `array_of_addresses`.
     pub addresses: Vec<i64>,
-    /// `array_of_large_counts`; only of types made by a call with `_c`.
+    /// `array_of_large_counts`, which is empty unless a large-count function created the datatype.
     pub counts: Vec<i64>,
 }
 
 impl TypeRecipe {
-    /// `MPI_COMBINER_...`.
+    /// The `MPI_COMBINER_*` constant of the constructor.
     pub fn combiner(&self) -> i32 {
         match self {
             Self::Named => c::MPI_COMBINER_NAMED,
@@ -80,8 +79,8 @@ impl TypeRecipe {
         }
     }
 
-    /// Its numbers, in the standard's order. With `large`, all that such a call takes as
-    /// `MPI_Count` is among the counts.
+    /// Returns the arguments in the order of the standard. If `large` is set, all `MPI_Count`
+    /// arguments go to `counts`.
     pub fn numbers(&self, large: bool) -> ContentsNumbers {
         let (mut integers, mut addresses) = (Vec::new(), Vec::new());
         let mut narrow = Vec::new();
@@ -133,7 +132,7 @@ impl TypeRecipe {
         }
     }
 
-    /// How many numbers it keeps.
+    /// The number of array elements that the recipe stores.
     pub fn len(&self) -> usize {
         match self {
             Self::Indexed { lengths, at }
@@ -144,11 +143,6 @@ impl TypeRecipe {
             Self::Darray(array) => 4 * array.gsizes.len(),
             _ => 0,
         }
-    }
-
-    /// Whether it keeps none.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
     }
 }
 

@@ -1,19 +1,18 @@
-//! The sequence of predefined types that a type is made of, without where they lie: what its data
-//! means, as opposed to where it comes from. Repetitions are kept as such.
+//! Type signatures: the sequence of predefined types in a datatype, without their displacements.
+//! Repetitions are stored as counts.
 
 use std::sync::Arc;
 
 use super::BasicType;
 
-/// The predefined types of a type's data, in order.
 #[derive(Debug, Clone)]
 pub struct TypeSignature {
     form: SignatureForm,
-    /// Bytes of data.
+    /// The number of data bytes.
     pub bytes: u64,
-    /// Bytes of data in external32.
+    /// The number of data bytes in external32.
     pub external: u64,
-    /// Predefined types in it; a pair is two.
+    /// The number of basic elements. A pair counts as two.
     pub elements: u64,
 }
 
@@ -26,10 +25,9 @@ enum SignatureForm {
 }
 
 impl TypeSignature {
-    /// Of nothing.
     pub const EMPTY: Self = Self { form: SignatureForm::Empty, bytes: 0, external: 0, elements: 0 };
 
-    /// Of so many of one.
+    /// Returns the signature of `count` elements of one type, or `None` on overflow.
     pub fn basics(basic: BasicType, count: u64) -> Option<Self> {
         let elements = if basic.pair().is_some() { 2 } else { 1 };
         let all = |each: u64| each.checked_mul(count).filter(|all| i64::try_from(*all).is_ok());
@@ -41,7 +39,7 @@ impl TypeSignature {
         })
     }
 
-    /// The same so many times; `None` when it gets too long.
+    /// Returns `None` on overflow.
     pub fn repeated(&self, count: u64) -> Option<Self> {
         let all = |each: u64| each.checked_mul(count).filter(|all| i64::try_from(*all).is_ok());
         let form = match &self.form {
@@ -60,7 +58,7 @@ impl TypeSignature {
         Some(Self { form, bytes, external, elements: all(self.elements)? })
     }
 
-    /// The predefined type that all of it is of, if it is one.
+    /// Returns the predefined type if the signature contains only one.
     pub fn basic(&self) -> Option<BasicType> {
         match self.form {
             SignatureForm::Basics(basic, _) => Some(basic),
@@ -68,8 +66,8 @@ impl TypeSignature {
         }
     }
 
-    /// How many predefined types `bytes` bytes of such data are, when it is repeated for ever;
-    /// `None` when the last of them is not whole.
+    /// Returns the number of basic elements in the first `bytes` bytes of the endlessly repeated
+    /// signature, or `None` if the last one is incomplete.
     pub fn elements_in(&self, bytes: u64) -> Option<u64> {
         if self.bytes == 0 {
             return (bytes == 0).then_some(0);
@@ -109,7 +107,7 @@ impl TypeSignature {
         }
     }
 
-    /// Bytes of so many predefined types of such data, when it is repeated for ever.
+    /// Returns the size of the first `elements` basic elements of the endlessly repeated signature.
     pub fn bytes_of(&self, elements: u64) -> Option<u64> {
         if self.elements == 0 {
             return (elements == 0).then_some(0);
@@ -139,7 +137,8 @@ impl TypeSignature {
         whole.checked_add(part)
     }
 
-    /// Its predefined types in order, with how many of each follow one another.
+    /// Iterates over the predefined types in order, each with its number of consecutive
+    /// occurrences.
     pub fn runs(&self) -> SignatureRuns<'_> {
         SignatureRuns { stack: vec![(self, 0)] }
     }
@@ -148,7 +147,7 @@ impl TypeSignature {
 /// See [`TypeSignature::runs`].
 #[derive(Debug)]
 pub struct SignatureRuns<'a> {
-    /// What is under way, and which part of it is next.
+    /// The signatures that are being traversed, each with the index of its next child.
     stack: Vec<(&'a TypeSignature, u64)>,
 }
 
@@ -179,7 +178,7 @@ impl Iterator for SignatureRuns<'_> {
     }
 }
 
-/// Makes a signature of signatures, in order.
+/// Concatenates signatures.
 #[derive(Debug, Default)]
 pub struct SignatureJoiner {
     parts: Vec<TypeSignature>,
@@ -189,7 +188,7 @@ pub struct SignatureJoiner {
 }
 
 impl SignatureJoiner {
-    /// Adds one so many times; `None` when it gets too long.
+    /// Appends `count` copies of a signature. Returns `None` on overflow.
     pub fn push(&mut self, signature: &TypeSignature, count: u64) -> Option<()> {
         let add = |sum: u64, each: u64| {
             let all = sum.checked_add(each.checked_mul(count)?)?;
@@ -210,7 +209,6 @@ impl SignatureJoiner {
         Some(())
     }
 
-    /// Them all.
     pub fn finish(mut self) -> TypeSignature {
         if self.parts.len() <= 1 {
             return self.parts.pop().unwrap_or(TypeSignature::EMPTY);
@@ -222,9 +220,10 @@ impl SignatureJoiner {
 }
 
 impl TypeSignature {
-    /// Grows by what is the same; whether it could. The sums were checked before.
-    fn take_in(&mut self, more: &Self, count: u64) -> bool {
-        let taken = match (&mut self.form, &more.form) {
+    /// Absorbs `count` copies of a signature that continues this repetition, and returns whether it
+    /// did. The caller has checked the sums for overflow.
+    fn take_in(&mut self, appended: &Self, count: u64) -> bool {
+        let taken = match (&mut self.form, &appended.form) {
             (SignatureForm::Basics(own, n), SignatureForm::Basics(other, m)) if own == other => {
                 *n += m * count;
                 true
@@ -244,16 +243,16 @@ impl TypeSignature {
             (SignatureForm::Sequence(own), SignatureForm::Sequence(parts))
                 if Arc::ptr_eq(own, parts) =>
             {
-                let each = Arc::new(more.clone());
+                let each = Arc::new(appended.clone());
                 self.form = SignatureForm::Repeat(each, count + 1);
                 true
             }
             _ => false,
         };
         if taken {
-            self.bytes += more.bytes * count;
-            self.external += more.external * count;
-            self.elements += more.elements * count;
+            self.bytes += appended.bytes * count;
+            self.external += appended.external * count;
+            self.elements += appended.elements * count;
         }
         taken
     }

@@ -1,4 +1,4 @@
-//! Types in memory: packing, limits, what a huge count costs.
+//! Tests of packing, limits and the cost of large counts.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -138,7 +138,7 @@ fn types_within_types_and_all_they_keep_are_limited() {
     };
     assert_eq!((error.class(), kept.len()), (Some(c::MPI_ERR_NO_MEM), 3));
     assert!(budget.used() <= MAX_NUMBERS);
-    // A type lives on in what was made of it, and so does what it keeps.
+    // A derived datatype keeps its components, and their share of the budget.
     let outer = make(TypeRecipe::Contiguous { count: 1 }, &kept[0]);
     kept.clear();
     assert!(budget.used() >= 1 << 20);
@@ -147,7 +147,7 @@ fn types_within_types_and_all_they_keep_are_limited() {
     assert_eq!(budget.used(), 0);
 }
 
-/// A memory of so many bytes, each another.
+/// Returns a memory of `len` bytes with a varying pattern, and a copy of its contents.
 fn memory(len: usize) -> (RankMemory, &'static [u8]) {
     let bytes: Vec<u8> = (0..len).map(|at| (at * 7 + at / 256) as u8).collect();
     let bytes: &'static mut [u8] = bytes.leak();
@@ -215,7 +215,7 @@ fn addresses_wrap_as_pointers_do_and_what_is_outside_is_an_error() {
         assert_eq!(error.and_then(|error| error.class()), outside, "{count} {stride}");
     }
     assert!(byte.pack(&memory, 0, 2, 1, &mut [0; 2]).is_err(), "more than there is");
-    // A receive may have room for more than any memory has.
+    // A receive count may exceed the size of any memory.
     byte.unpack(&memory, 0, 1 << 40, 1, &[bytes[1]]).unwrap();
 }
 

@@ -1,4 +1,4 @@
-//! Arguments of collectives.
+//! Parses and validates the arguments of collectives.
 
 use std::sync::Arc;
 
@@ -11,7 +11,6 @@ use crate::mpi::engine::MemorySpan;
 use crate::mpi::error::{Result, error};
 use crate::mpi::types::Datatype;
 
-/// The communicator.
 pub fn comm(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
@@ -20,7 +19,7 @@ pub fn comm(
     cx.rank().comm(args.i32(at))
 }
 
-/// The same, of a collective that has no meaning between two groups.
+/// Returns the communicator of a collective that is not defined on intercommunicators.
 pub fn intra(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
@@ -28,12 +27,11 @@ pub fn intra(
 ) -> Result<Arc<Communicator>> {
     let comm = comm(cx, args, at)?;
     match comm.remote.is_some() {
-        true => error(c::MPI_ERR_COMM, "this collective is not for intercommunicators"),
+        true => error(c::MPI_ERR_COMM, "this collective is not defined on intercommunicators"),
         false => Ok(comm),
     }
 }
 
-/// The root.
 pub fn root(comm: &Communicator, args: &CallArguments, at: usize) -> Result<CollectiveRoot> {
     let rank = args.i32(at);
     match (rank, u32::try_from(rank)) {
@@ -42,12 +40,12 @@ pub fn root(comm: &Communicator, args: &CallArguments, at: usize) -> Result<Coll
         (_, Ok(root)) if root < comm.peers().size() => Ok(CollectiveRoot::At(root)),
         _ => {
             let size = comm.peers().size();
-            error(c::MPI_ERR_ROOT, format!("{rank} is no root: ranks are below {size}"))
+            error(c::MPI_ERR_ROOT, format!("invalid root {rank} for a group of size {size}"))
         }
     }
 }
 
-/// Whether the root is this rank of an intracommunicator, or its data goes to the remote group.
+/// Whether the calling rank is the root. On an intercommunicator, the root passes `MPI_ROOT`.
 pub fn is_root(comm: &Communicator, root: CollectiveRoot) -> bool {
     match root {
         CollectiveRoot::At(root) => comm.remote.is_none() && comm.rank == root,
@@ -56,30 +54,29 @@ pub fn is_root(comm: &Communicator, root: CollectiveRoot) -> bool {
     }
 }
 
-/// The work of a rank that does not take part.
+/// Returns an empty operation for a rank that passed `MPI_PROC_NULL` as the root.
 pub fn nothing(cx: &CallContext<'_>) -> CollectiveWork {
     let (memory, datatype) = (cx.memory().clone(), Datatype::byte());
     let buffer = MemorySpan { memory, at: 0, count: 0, datatype };
     CollectiveWork::Bcast { root: CollectiveRoot::Aside, buffer }
 }
 
-/// Whether a buffer is `MPI_IN_PLACE`; an error between two groups.
+/// Whether a buffer argument is `MPI_IN_PLACE`, which is an error on an intercommunicator.
 pub fn in_place(comm: &Communicator, args: &CallArguments, at: usize) -> Result<bool> {
     let in_place = args.i32(at) == c::MPI_IN_PLACE;
     if in_place && comm.remote.is_some() {
-        let why = "MPI_IN_PLACE has no meaning for intercommunicators";
+        let why = "MPI_IN_PLACE is not allowed on intercommunicators";
         return error(c::MPI_ERR_BUFFER, why);
     }
     Ok(in_place)
 }
 
-/// Elements at an address: three arguments from this one on.
+/// Parses three consecutive arguments: a buffer, a count and a datatype.
 pub fn span(cx: &mut CallContext<'_>, args: &CallArguments, at: usize) -> Result<MemorySpan> {
     let datatype = types::of(cx, args.i32(at + 2))?;
     elements(cx, args.ptr(at), args.int(at + 1), datatype)
 }
 
-/// Elements at an address.
 pub fn elements(
     cx: &CallContext<'_>,
     at: u32,
@@ -91,41 +88,40 @@ pub fn elements(
     Ok(MemorySpan { memory: cx.memory().clone(), at: u64::from(at), count, datatype })
 }
 
-/// A count.
 pub fn counted(count: i64) -> Result<u64> {
     match u64::try_from(count) {
         Ok(count) => Ok(count),
-        Err(_) => error(c::MPI_ERR_COUNT, format!("a count is {count}")),
+        Err(_) => error(c::MPI_ERR_COUNT, format!("invalid count {count}")),
     }
 }
 
-/// Refuses what cannot be a buffer.
+/// A null buffer is allowed with a derived datatype, whose displacements may be absolute addresses.
 fn usable(at: u32, count: u64, datatype: &Datatype) -> Result<()> {
     let absolute = datatype.named().is_none();
     if at == c::MPI_IN_PLACE.cast_unsigned() {
-        return error(c::MPI_ERR_BUFFER, "MPI_IN_PLACE is not for this buffer");
+        return error(c::MPI_ERR_BUFFER, "MPI_IN_PLACE is not allowed for this buffer");
     }
     if at == 0 && count > 0 && datatype.size() > 0 && !absolute {
-        return error(c::MPI_ERR_BUFFER, "a buffer is NULL and its count is not 0");
+        return error(c::MPI_ERR_BUFFER, "the buffer is a null pointer, but its count is not 0");
     }
     Ok(())
 }
 
-/// Two buffers of a call must not be the same.
+/// Rejects send and receive buffers that have the same address.
 pub fn apart(args: &CallArguments, one: usize, other: usize, count: u64) -> Result<()> {
     match args.ptr(one) == args.ptr(other) && args.ptr(one) != 0 && count > 0 {
-        true => error(c::MPI_ERR_BUFFER, "both buffers are the same; MPI_IN_PLACE is for that"),
+        true => error(c::MPI_ERR_BUFFER, "the buffers are aliased; use MPI_IN_PLACE"),
         false => Ok(()),
     }
 }
 
-/// Whether errors on a communicator end the job. Other MPIs accept some invalid calls of
-/// reductions, and programs rely on that. So only programs that handle errors get one for them.
+/// Whether to accept the invalid reduction calls that other MPI implementations accept, and that
+/// programs rely on. They are rejected only if the program handles errors on this communicator.
 pub fn is_lenient(comm: &Communicator) -> bool {
     matches!(comm.state.lock().errhandler, Errhandler::Fatal | Errhandler::Abort)
 }
 
-/// Blocks of as many elements one after the other: a buffer, a count and a type.
+/// Parses a buffer, a count and a datatype into consecutive blocks of equal size.
 pub fn blocks(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
@@ -146,7 +142,7 @@ pub fn blocks(
     Ok((0..number).map(block).collect())
 }
 
-/// Blocks by arrays: a buffer, counts, displacements in extents, and a type.
+/// Parses the `v` form: a buffer, counts, displacements in extents, and a datatype.
 pub fn blocks_v(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
@@ -163,8 +159,8 @@ pub fn blocks_v(
     .collect()
 }
 
-/// Blocks by arrays: a buffer, counts, displacements in bytes, and types. Many programs have no
-/// type for ranks that get nothing.
+/// Parses the `w` form: a buffer, counts, displacements in bytes, and datatypes. An empty block may
+/// have `MPI_DATATYPE_NULL`, as it does in many programs.
 pub fn blocks_w(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
@@ -202,14 +198,14 @@ fn arrays(
     number: u32,
 ) -> Result<(Vec<i64>, Vec<i64>)> {
     let counts = array(cx, args.ptr(at + 1), number, args.large)?;
-    // Displacements are `int` or `MPI_Aint`, which are as wide.
+    // Displacements are `int` or `MPI_Aint`, both of which have 32 bits.
     Ok((counts, array(cx, args.ptr(at + 2), number, false)?))
 }
 
-/// An array of numbers.
+/// Reads an array of integers, which have 64 bits if `wide` is set and 32 bits otherwise.
 pub fn array(cx: &CallContext<'_>, at: u32, number: u32, wide: bool) -> Result<Vec<i64>> {
     if at == 0 && number > 0 {
-        return error(c::MPI_ERR_ARG, "an array of counts, displacements or types is NULL");
+        return error(c::MPI_ERR_ARG, "a count, displacement or datatype array is null");
     }
     cx.memory().read_array(at, number as usize, wide)
 }

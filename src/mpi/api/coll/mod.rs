@@ -1,5 +1,5 @@
-//! Collectives and operations. Each collective is prepared once, from its arguments, and then
-//! runs in one of three forms: at once, under way behind a request, or whenever it is started.
+//! Collective communication and reduction operations. The arguments of a collective are parsed once
+//! into a [`CollectivePlan`], which then runs in blocking, nonblocking or persistent form.
 
 mod args;
 mod moves;
@@ -32,21 +32,20 @@ use moves as m;
 use neighbours as n;
 use reductions as r;
 
-/// A table of collectives in their three forms: how many parameters the first has, what prepares
-/// it, and the names.
+/// Builds the handler table. Each row gives the number of parameters of the blocking form, the
+/// function that parses them, and the names of the blocking, nonblocking and persistent forms.
 macro_rules! collectives {
-    ($($count:literal $prepare:path, $now:literal, $later:literal, $again:literal;)*) => {
+    ($($count:literal $prepare:path, $blocking:literal, $nonblocking:literal, $init:literal;)*) => {
         &[
             $(
-                ($now, MpiHandler::Wait(|cx, args| Box::pin(run(cx, args, $prepare)))),
-                ($later, MpiHandler::Now(|cx, args| begin(cx, args, $prepare, $count))),
-                ($again, MpiHandler::Now(|cx, args| keep(cx, args, $prepare, $count + 1))),
+                ($blocking, MpiHandler::Wait(|cx, args| Box::pin(run(cx, args, $prepare)))),
+                ($nonblocking, MpiHandler::Now(|cx, args| begin(cx, args, $prepare, $count))),
+                ($init, MpiHandler::Now(|cx, args| keep(cx, args, $prepare, $count + 1))),
             )*
         ]
     };
 }
 
-/// The collectives.
 #[rustfmt::skip]
 pub const TABLE: HandlerTable = collectives! {
     1 m::barrier, "MPI_Barrier", "MPI_Ibarrier", "MPI_Barrier_init";
@@ -73,7 +72,7 @@ pub const TABLE: HandlerTable = collectives! {
     9 n::alltoallw, "MPI_Neighbor_alltoallw", "MPI_Ineighbor_alltoallw", "MPI_Neighbor_alltoallw_init";
 };
 
-/// The operations.
+/// Handlers for the functions that manage reduction operations.
 pub const OPS: HandlerTable = &[
     ("MPI_Op_create", MpiHandler::Now(ops::create)),
     ("MPI_Op_free", MpiHandler::Now(ops::free)),
@@ -81,20 +80,20 @@ pub const OPS: HandlerTable = &[
     ("MPI_Reduce_local", waits!(ops::reduce_local)),
 ];
 
-/// What this section keeps of a rank.
+/// A rank's user-defined operations and running collectives.
 #[derive(Debug)]
 pub struct CollectiveCalls {
-    /// Operations of the program.
+    /// User-defined operations, from `MPI_Op_create`.
     pub ops: HandleTable<UserOp>,
-    /// Where collectives ask for those.
+    /// Requests from collectives to apply a user-defined operation.
     pub queue: Arc<UserOpQueue>,
-    /// Who waits for that.
+    /// The threads that wait on `queue`.
     pub waiters: Arc<UserOpWaiters>,
-    /// Why the rank must end, once an operation could not return.
+    /// Set when a user-defined operation traps or exits. The rank then terminates with this error.
     pub ended: Option<MpiError>,
-    /// Collectives under way.
+    /// The tasks of nonblocking and persistent collectives.
     tasks: Vec<AbortHandle>,
-    /// When there are this many, those that ended are removed.
+    /// Finished tasks are removed when `tasks` reaches this length.
     crowd: usize,
 }
 
@@ -122,8 +121,7 @@ impl CollectiveCalls {
     }
 }
 
-/// Reads the arguments of a call into the work that it does. All errors in them are found here,
-/// before anything is sent.
+/// Parses the arguments of a collective. It detects all argument errors, before anything is sent.
 type PrepareCollective =
     fn(&mut CallContext<'_>, &CallArguments) -> Result<(Arc<Communicator>, CollectiveWork)>;
 
@@ -173,16 +171,16 @@ fn keep(
     hand_out(cx, args.ptr(at), &comm, RequestEntry::Persistent { again, active: None })
 }
 
-/// Whether there can be a request, and where it goes.
+/// Checks that the rank may create another request, and that the request pointer is valid.
 fn requested(cx: &mut CallContext<'_>, args: &CallArguments, at: usize) -> Result<()> {
     cx.rank().p2p.has_room()?;
     match args.ptr(at) {
-        0 => Err(MpiError::arg("the pointer to the request is NULL")),
+        0 => Err(MpiError::arg("`request` is a null pointer")),
         at => cx.memory().read_i32(at).map(drop),
     }
 }
 
-/// Writes a request's handle to where the program wants it.
+/// Registers a request and writes its handle to guest memory.
 fn hand_out(
     cx: &mut CallContext<'_>,
     at: u32,
@@ -193,7 +191,8 @@ fn hand_out(
     cx.memory().write_i32(at, handle)
 }
 
-/// Runs a collective as far as it gets now, and the rest in a task.
+/// Polls a collective once on the calling thread, and continues it in a task if it is still
+/// pending.
 fn launch(
     cx: &mut CallContext<'_>,
     plan: Arc<CollectivePlan>,
@@ -213,8 +212,8 @@ fn launch(
     }
 }
 
-/// A collective that can be started again and again. Each start has its own meeting and, in order,
-/// its own messages.
+/// A persistent collective. Each start has its own number, which keeps its shared-memory phase
+/// separate from those of other starts. The messages of successive starts match in order.
 #[derive(Debug)]
 struct PersistentCollective {
     plan: Arc<CollectivePlan>,

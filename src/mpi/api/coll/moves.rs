@@ -1,4 +1,4 @@
-//! Collectives that move elements.
+//! Parses the arguments of barrier, broadcast, gather, scatter and all-to-all collectives.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::mpi::error::Result;
 
 type PreparedMove = Result<(Arc<Communicator>, CollectiveWork)>;
 
-/// Reads the blocks that begin at an argument.
+/// Parses one block per rank from the arguments that start at the given index.
 type BlockReader = fn(&mut CallContext<'_>, &CallArguments, usize, u32) -> Result<Vec<MemorySpan>>;
 
 pub fn barrier(cx: &mut CallContext<'_>, args: &CallArguments) -> PreparedMove {

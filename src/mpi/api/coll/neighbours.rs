@@ -1,4 +1,4 @@
-//! Collectives among the neighbours of a topology.
+//! Parses the arguments of neighbourhood collectives.
 
 use std::sync::Arc;
 
@@ -13,12 +13,12 @@ use crate::mpi::topology::Neighbours;
 
 type PreparedNeighbours = Result<(Arc<Communicator>, CollectiveWork)>;
 
-/// Reads the blocks that begin at an argument.
+/// Parses one block per neighbour from the arguments that start at the given index.
 type NeighbourBlockReader =
     fn(&mut CallContext<'_>, &CallArguments, usize, u32) -> Result<Vec<MemorySpan>>;
 
-/// The neighbours of a rank, in the order of its topology; `MPI_PROC_NULL` is none. And whether
-/// they are those of a grid, two for each dimension.
+/// Returns this rank's neighbours in topology order, including `MPI_PROC_NULL` entries, and whether
+/// the topology is Cartesian, with two neighbours per dimension.
 fn neighbours(comm: &Communicator) -> Result<(Neighbours, bool)> {
     let grid = comm.topology.as_ref().is_some_and(|topology| topology.kind() == c::MPI_CART);
     match comm.neighbours() {
@@ -27,8 +27,11 @@ fn neighbours(comm: &Communicator) -> Result<(Neighbours, bool)> {
     }
 }
 
-/// Pairs blocks with the ranks they are for. In a grid what goes down comes from above: where both
-/// are the same rank, its messages match in that order.
+/// Pairs each block with its rank, and drops the blocks of `MPI_PROC_NULL`.
+///
+/// In a Cartesian grid, a block sent in the negative direction arrives from the positive direction.
+/// Receives therefore set `swap_pairs`, so that messages match in the right order when both
+/// neighbours in a dimension are the same rank.
 fn paired(ranks: &[i32], blocks: Vec<MemorySpan>, crossed: bool) -> Vec<(u32, MemorySpan)> {
     let mut all: Vec<_> = ranks.iter().copied().zip(blocks).collect();
     if crossed {

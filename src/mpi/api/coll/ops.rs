@@ -1,4 +1,4 @@
-//! Operations: those of the standard, and those of the program.
+//! Predefined and user-defined reduction operations.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::mpi::types::{BasicType, Datatype};
 
 pub fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     if args.ptr(0) == 0 {
-        return Err(MpiError::arg("an operation's function is NULL"));
+        return Err(MpiError::arg("`user_fn` is a null pointer"));
     }
     let op = UserOp { function: args.ptr(0), commutes: args.i32(1) != 0, large: args.large };
     let coll = &mut cx.rank().coll;
@@ -27,10 +27,10 @@ pub fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 pub fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let handle = cx.memory().read_i32(args.ptr(0))?;
     if ReductionOp::of(handle).is_some() {
-        return error(c::MPI_ERR_OP, "an operation of the standard cannot be freed");
+        return error(c::MPI_ERR_OP, "a predefined operation cannot be freed");
     }
     if cx.rank().coll.ops.remove(handle).is_none() {
-        return error(c::MPI_ERR_OP, format!("{handle:#x} is no operation"));
+        return error(c::MPI_ERR_OP, format!("invalid operation {handle:#x}"));
     }
     cx.memory().write_i32(args.ptr(0), c::MPI_OP_NULL)
 }
@@ -54,20 +54,20 @@ pub async fn reduce_local(cx: &mut CallContext<'_>, args: &CallArguments) -> Res
 fn user_op(cx: &mut CallContext<'_>, handle: i32) -> Result<UserOp> {
     match cx.rank().coll.ops.get(handle) {
         Some(op) => Ok(*op),
-        None => error(c::MPI_ERR_OP, format!("{handle:#x} is no operation")),
+        None => error(c::MPI_ERR_OP, format!("invalid operation {handle:#x}")),
     }
 }
 
-/// How an operation combines elements of a type, if it does.
+/// Resolves an operation and a datatype. Fails if the operation is not defined on that datatype.
 pub fn combine(cx: &mut CallContext<'_>, op: i32, handle: i32) -> Result<(Combiner, Datatype)> {
     let datatype = types::of(cx, handle)?;
     match ReductionOp::of(op) {
         Some(ReductionOp::Replace | ReductionOp::NoOp) => {
-            error(c::MPI_ERR_OP, "MPI_REPLACE and MPI_NO_OP are for one-sided communication")
+            error(c::MPI_ERR_OP, "MPI_REPLACE and MPI_NO_OP require one-sided communication")
         }
         Some(op) => match single(&datatype) {
             Some(basic) if op.takes(basic) => Ok((Combiner::Builtin(op, basic), datatype)),
-            _ => error(c::MPI_ERR_OP, format!("{op:?} is not defined on the type {handle:#x}")),
+            _ => error(c::MPI_ERR_OP, format!("{op:?} is not defined on type {handle:#x}")),
         },
         None => {
             let op = user_op(cx, op)?;
@@ -78,7 +78,7 @@ pub fn combine(cx: &mut CallContext<'_>, op: i32, handle: i32) -> Result<(Combin
     }
 }
 
-/// The predefined type that this is one of, by whatever name.
+/// Returns the predefined type of which the datatype contains exactly one element, if any.
 fn single(datatype: &Datatype) -> Option<BasicType> {
     datatype.basic().filter(|basic| basic.size() == datatype.size())
 }

@@ -1,4 +1,4 @@
-//! Collectives that combine elements.
+//! Parses the arguments of reductions and scans.
 
 use std::sync::Arc;
 
@@ -36,7 +36,8 @@ pub fn reduce(cx: &mut CallContext<'_>, args: &CallArguments) -> PreparedReducti
             elements(cx, args.ptr(0), count, datatype)?
         }
         None => {
-            // Where all say MPI_IN_PLACE, each means what it has where the root receives.
+            // Some programs pass `MPI_IN_PLACE` on all ranks. A non-root rank then sends from its
+            // receive buffer.
             let in_place = args.i32(0) == c::MPI_IN_PLACE && comm.remote.is_none();
             let at = usize::from(in_place && is_lenient(&comm));
             elements(cx, args.ptr(at), count, datatype)?
@@ -45,7 +46,8 @@ pub fn reduce(cx: &mut CallContext<'_>, args: &CallArguments) -> PreparedReducti
     Ok((comm, CollectiveWork::Reduce { root, send, receive, combine }))
 }
 
-/// What all get: the elements sent, and where as many go. Both may be the same if it is so.
+/// Parses the send buffer, receive buffer and operation of a reduction in which every rank receives
+/// a result.
 fn both(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
@@ -81,7 +83,7 @@ pub fn exscan(cx: &mut CallContext<'_>, args: &CallArguments) -> PreparedReducti
 fn scan_as(cx: &mut CallContext<'_>, args: &CallArguments, exclusive: bool) -> PreparedReduction {
     let comm = intra(cx, args, 5)?;
     let (send, receive, combine) = match exclusive && comm.rank == 0 && !in_place(&comm, args, 0)? {
-        // Nothing precedes the first rank: its address may be anything, and nothing is written.
+        // Rank 0 receives no result, so its receive buffer may be any address.
         true => {
             let (combine, datatype) = combine(cx, args.i32(4), args.i32(3))?;
             let send = elements(cx, args.ptr(0), args.int(2), datatype)?;

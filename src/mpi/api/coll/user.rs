@@ -1,5 +1,6 @@
-//! Calls of the program's operations. Operands are laid out in memory of the program as their type
-//! says, which its function is given with them.
+//! Calls user-defined reduction operations. Only the rank itself can run guest code, so a
+//! collective queues a request, which the rank serves during an MPI call. The operands are unpacked
+//! into guest memory in the layout of their datatype, whose handle is passed to the function.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
@@ -17,16 +18,17 @@ use crate::mpi::engine::MemorySpan;
 use crate::mpi::error::{MpiError, Result};
 use crate::wire::function::FunctionSettings;
 
-/// The threads of a rank that would call an operation while they wait. All are woken for one, since any of them may
-/// have gone on since.
+/// The threads of a rank that can apply an operation while they wait. A request wakes all of them,
+/// because any one may have stopped waiting.
 #[derive(Debug, Default)]
 pub struct UserOpWaiters(Mutex<Vec<Waker>>);
 
-/// Most that are remembered; with more, all are woken, and those that still wait come again.
+/// Bounds the list of wakers. Above it, all are woken, and the threads that still wait register
+/// again.
 const MOST_WAITERS: usize = 2 * FunctionSettings::MAX_THREADS as usize;
 
 impl UserOpWaiters {
-    /// Takes a job; else has the task woken when there is one.
+    /// Takes the next request, or registers the task to be woken when one arrives.
     pub fn poll(self: &Arc<Self>, queue: &UserOpQueue, context: &Context<'_>) -> Poll<UserOpJob> {
         let mut wakers = self.0.lock();
         if !wakers.iter().any(|known| known.will_wake(context.waker())) {
@@ -48,9 +50,9 @@ impl Wake for UserOpWaiters {
     }
 }
 
-/// Calls what collectives under way have asked for. For calls that look at requests.
+/// Applies all operations that running collectives have queued.
 pub async fn serve(cx: &mut CallContext<'_>) {
-    // An operation's own calls of MPI begin no others.
+    // MPI calls made from inside an operation do not start other operations.
     if !cx.rank().coll.queue.is_used() || cx.state().callbacks > 1 {
         return;
     }
@@ -60,8 +62,8 @@ pub async fn serve(cx: &mut CallContext<'_>) {
     }
 }
 
-/// Calls what one has asked for. When the function does not return, the rank ends after the call
-/// of MPI that it is in.
+/// Applies one queued operation. If the function traps or exits, the rank terminates at the end of
+/// its current MPI call.
 pub async fn serve_job(cx: &mut CallContext<'_>, job: UserOpJob) {
     let answer = match operate(cx, &job).await {
         Ok(bytes) => Ok(bytes),
@@ -104,7 +106,7 @@ async fn operate(cx: &mut CallContext<'_>, job: &UserOpJob) -> Result<Vec<u8>> {
     Ok(bytes.into())
 }
 
-/// Combines elements of the caller.
+/// Implements `MPI_Reduce_local`, whose operands are already in guest memory.
 pub async fn reduce_local(
     cx: &mut CallContext<'_>,
     combine: &Combiner,
@@ -128,14 +130,15 @@ pub async fn reduce_local(
 
 async fn scratch(cx: &mut CallContext<'_>, len: u64) -> Result<u32> {
     let none = || {
-        let why = format!("an operation needs {len} bytes of the program's memory for operands");
+        let why = format!("failed to allocate {len} bytes of program memory for operands");
         MpiError::new(c::MPI_ERR_NO_MEM, why)
     };
     let len = u32::try_from(len).map_err(|_| none())?;
     cx.malloc(len).await?.ok_or_else(none)
 }
 
-/// Calls the function, with its count and type in 16 bytes at `at`.
+/// Calls the user's function. The count and the datatype handle are passed by pointer, in 16 bytes
+/// at `at`.
 async fn call(
     cx: &mut CallContext<'_>,
     op: UserOp,
@@ -149,7 +152,7 @@ async fn call(
         true => memory.write(at, &input.count.to_le_bytes())?,
         false => {
             let count = i32::try_from(input.count);
-            let why = "the operation was not made with MPI_Op_create_c: too many elements for it";
+            let why = "the count is too large for this operation; create it with MPI_Op_create_c";
             let count = count.map_err(|_| MpiError::new(c::MPI_ERR_COUNT, why))?;
             memory.write(at, &count.to_le_bytes())?;
         }

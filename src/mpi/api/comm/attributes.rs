@@ -1,4 +1,4 @@
-//! Attributes, with the program's functions that copy and delete them.
+//! Attribute caching on communicators and datatypes, including the copy and delete callbacks.
 
 use std::sync::Arc;
 
@@ -11,15 +11,13 @@ use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::error::{MpiError, Result, error};
 
-/// Attributes outside of any object.
+/// Attribute values that have been copied but not yet attached to the new object.
 pub type PredefinedAttributes = Vec<(Arc<AttributeKey>, u32)>;
 
-/// What has attributes, and its handle.
+/// An object that has attributes, with its handle.
 #[derive(Debug, Clone)]
 pub enum AttributeHolder {
-    /// A communicator.
     Comm(Arc<Communicator>, i32),
-    /// A datatype.
     Type(i32),
 }
 
@@ -46,7 +44,6 @@ impl AttributeHolder {
         }
     }
 
-    /// Reads or changes its attributes.
     fn with<R>(
         &self,
         cx: &mut CallContext<'_>,
@@ -74,7 +71,7 @@ fn key(
     match cx.rank().comm.keys.find(object.owner(), number) {
         Some(key) => Ok(key),
         None => {
-            let why = format!("{number} is no key of such attributes");
+            let why = format!("invalid attribute key {number} for this kind of object");
             error(c::MPI_ERR_KEYVAL, why)
         }
     }
@@ -119,7 +116,7 @@ async fn delete(
 ) -> Result<()> {
     let key = key(cx, &object, args.i32(1))?;
     let Some((key, value)) = object.with(cx, |attributes| attributes.get(key.number)) else {
-        return error(c::MPI_ERR_KEYVAL, format!("there is no attribute of key {}", key.number));
+        return error(c::MPI_ERR_KEYVAL, format!("no attribute is set for key {}", key.number));
     };
     call_delete(cx, &key, object.handle(), value).await?;
     object.with(cx, |attributes| attributes.remove(key.number));
@@ -139,8 +136,8 @@ async fn call_delete(
     outcome(cx.call(key.delete, &args, true).await?)
 }
 
-/// Deletes all attributes of what ends, the last one set first. One that is not to be deleted ends
-/// that with its code; it stays, and so do those that were set before it.
+/// Deletes all attributes of an object, in reverse order of creation. If a delete callback fails,
+/// its code is returned, and that attribute and all earlier ones remain.
 pub async fn delete_all(cx: &mut CallContext<'_>, object: &AttributeHolder) -> Result<()> {
     while let Some((key, value)) = object.with(cx, |attributes| attributes.last()) {
         call_delete(cx, &key, object.handle(), value).await?;
@@ -149,15 +146,14 @@ pub async fn delete_all(cx: &mut CallContext<'_>, object: &AttributeHolder) -> R
     Ok(())
 }
 
-/// The attributes of a copy of an object.
+/// Runs the copy callbacks of an object, and returns the attributes for its duplicate.
 pub async fn copied(
     cx: &mut CallContext<'_>,
     object: &AttributeHolder,
 ) -> Result<PredefinedAttributes> {
     let all = object.with(cx, |attributes| attributes.all());
     let calls = |key: &AttributeKey| key.copy > c::MPI_COMM_DUP_FN.cast_unsigned();
-    // Memory of the program for what its functions write: a place for the value and one for the
-    // flag.
+    // Guest memory for the outputs of the callbacks: the value and the flag.
     let places = match all.iter().any(|(key, _)| calls(key)) {
         true => cx.malloc(8).await?.ok_or_else(no_memory)?,
         false => 0,
@@ -207,7 +203,8 @@ async fn call_copy(
     }
 }
 
-/// Attributes that were copied for nothing; what their functions say is of no use then.
+/// Runs the delete callbacks of copied attributes after a failed duplication. Their error codes are
+/// ignored.
 pub async fn drop_values(
     cx: &mut CallContext<'_>,
     object: &AttributeHolder,
@@ -223,10 +220,10 @@ pub async fn drop_values(
 }
 
 fn no_memory() -> MpiError {
-    MpiError::new(c::MPI_ERR_NO_MEM, "the program has no memory left")
+    MpiError::new(c::MPI_ERR_NO_MEM, "the program is out of memory")
 }
 
-/// Gives a copy of a datatype the attributes that it should have.
+/// Copies the attributes of a datatype to its duplicate.
 pub async fn copy_type_attributes(cx: &mut CallContext<'_>, old: i32, new: i32) -> Result<()> {
     let values = copied(cx, &AttributeHolder::Type(old)).await?;
     AttributeHolder::Type(new).with(cx, |attributes| {
@@ -237,7 +234,6 @@ pub async fn copy_type_attributes(cx: &mut CallContext<'_>, old: i32, new: i32) 
     Ok(())
 }
 
-/// Deletes the attributes of a datatype that is freed.
 pub async fn delete_type_attributes(cx: &mut CallContext<'_>, handle: i32) -> Result<()> {
     delete_all(cx, &AttributeHolder::Type(handle)).await
 }
@@ -275,9 +271,9 @@ pub async fn delete_type(cx: &mut CallContext<'_>, args: &CallArguments) -> Resu
     delete(cx, object, args).await
 }
 
-/// There are no windows.
+/// Windows are not supported, so every window handle is invalid.
 fn no_window(args: &CallArguments) -> Result<()> {
-    error(c::MPI_ERR_WIN, format!("{:#x} is no window", args.i32(0)))
+    error(c::MPI_ERR_WIN, format!("invalid window {:#x}", args.i32(0)))
 }
 
 pub fn set_win(_cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {

@@ -1,4 +1,4 @@
-//! What a communicator is, and its end.
+//! Communicator accessors and destructors.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub fn size(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 pub fn remote_size(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     match &cx.rank().comm(args.i32(0))?.remote {
         Some(remote) => cx.memory().write_i32(out(args.ptr(1))?, remote.size().cast_signed()),
-        None => error(c::MPI_ERR_COMM, "the communicator is no intercommunicator"),
+        None => error(c::MPI_ERR_COMM, "the communicator is not an intercommunicator"),
     }
 }
 
@@ -44,7 +44,7 @@ pub fn compare(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     cx.memory().write_i32(out(args.ptr(2))?, result)
 }
 
-/// The communicator that a call ends, and its handle.
+/// Reads the handle at `address`, and returns the communicator if it may be freed.
 fn ending(cx: &mut CallContext<'_>, at: u32) -> Result<(Arc<Communicator>, i32)> {
     let handle = cx.memory().read_i32(out(at)?)?;
     if matches!(handle, c::MPI_COMM_WORLD | c::MPI_COMM_SELF) {
@@ -53,7 +53,7 @@ fn ending(cx: &mut CallContext<'_>, at: u32) -> Result<(Arc<Communicator>, i32)>
     Ok((cx.rank().comm(handle)?, handle))
 }
 
-/// What is under way with it goes on: it has all that it needs.
+/// Pending operations hold their own references to the communicator, and complete normally.
 pub async fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let (comm, handle) = ending(cx, args.ptr(0))?;
     let context = comm.context;
@@ -61,7 +61,8 @@ pub async fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
     remove(cx, args.ptr(0), handle, context)
 }
 
-/// All have come to it, so nobody begins anything with it any more.
+/// Synchronises with all ranks first, so that none of them starts another operation on the
+/// communicator.
 pub async fn disconnect(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let (comm, handle) = ending(cx, args.ptr(0))?;
     let context = comm.context;

@@ -1,4 +1,4 @@
-//! Communicators of groups.
+//! Creates communicators from groups.
 
 use super::hooks;
 use super::make::{CommPlan, ParentComm, begin, give, round};
@@ -9,13 +9,13 @@ use crate::mpi::error::{MpiError, Result, error};
 use crate::mpi::exchange::{ExchangeCircle, strange};
 use crate::mpi::group::ProcessGroup;
 
-/// The part of a communicator that is a group; the groups of a call are the same or apart.
+/// `MPI_Comm_create`. The groups that the ranks pass must be identical or disjoint.
 pub async fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let comm = cx.rank().comm(args.i32(0))?;
     let group = cx.rank().group(args.i32(1))?;
     begin(cx, args.ptr(2))?;
     if !group.within(&comm.group) {
-        return error(c::MPI_ERR_GROUP, "the group has ranks that the communicator does not have");
+        return error(c::MPI_ERR_GROUP, "the group is not a subset of the communicator's group");
     }
     let plan = CommPlan { group: group.members().to_vec(), ..CommPlan::draw(cx) };
     let plans = round(cx, &comm, Ok(plan)).await?;
@@ -26,7 +26,8 @@ pub async fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()
     let (context, remote) = match &comm.remote {
         None => (plan.context, None),
         Some(remote) => {
-            // On that side all members pass the same group; ranks outside of it may not know it.
+            // All members of the remote group pass the same group, but other remote ranks may pass
+            // an empty one.
             let group = plans.remote.iter().map(|plan| &plan.group).find(|group| !group.is_empty());
             let Some(group) = group.cloned().map(ProcessGroup::new) else { return Ok(()) };
             let first = group.world_rank(0).and_then(|first| remote.rank_of(first));
@@ -39,24 +40,25 @@ pub async fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()
     give(cx, args.ptr(2), made)
 }
 
-/// The same, called by those of the group only.
+/// `MPI_Comm_create_group`, which only the members of the group call.
 pub async fn create_group(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let comm = super::make::intra(cx, args.i32(0))?;
     let group = cx.rank().group(args.i32(1))?;
     let tag = args.i32(2);
     begin(cx, args.ptr(3))?;
     if tag < 0 {
-        return error(c::MPI_ERR_TAG, format!("the tag {tag} is negative"));
+        return error(c::MPI_ERR_TAG, format!("invalid tag {tag}"));
     }
     if !group.within(&comm.group) {
-        return error(c::MPI_ERR_GROUP, "the group has ranks that the communicator does not have");
+        return error(c::MPI_ERR_GROUP, "the group is not a subset of the communicator's group");
     }
     let Some(context) = agree(cx, &group, (comm.context, tag)).await? else { return Ok(()) };
     let made = ParentComm(comm).child(cx, context, group, None);
     give(cx, args.ptr(3), made)
 }
 
-/// A communicator of a group, made from nothing but a name that all members pass.
+/// `MPI_Comm_create_from_group`. There is no parent communicator; the members find each other by a
+/// string tag.
 pub async fn create_from_group(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let group = cx.rank().group(args.i32(0))?;
     let within = named(cx, args.ptr(1))?;
@@ -66,7 +68,7 @@ pub async fn create_from_group(cx: &mut CallContext<'_>, args: &CallArguments) -
     let Some(context) = agree(cx, &group, within).await? else {
         return match group.size() {
             0 => Ok(()),
-            _ => error(c::MPI_ERR_GROUP, "the caller is not in the group"),
+            _ => error(c::MPI_ERR_GROUP, "the calling rank is not in the group"),
         };
     };
     let parent = ParentComm(cx.rank().itself.clone());
@@ -80,7 +82,7 @@ pub async fn create_from_group(cx: &mut CallContext<'_>, args: &CallArguments) -
     give(cx, args.ptr(4), made)
 }
 
-/// The members of a group agree on a context; `None` for ranks outside of it.
+/// Agrees on a context among the members of a group. Returns `None` on a rank that is not a member.
 async fn agree(
     cx: &mut CallContext<'_>,
     group: &ProcessGroup,
@@ -95,13 +97,13 @@ async fn agree(
     Ok(Some(CommPlan::decode(leader)?.context))
 }
 
-/// The context and tag for members that pass this name.
+/// Hashes a string tag to the context and tag on which its users communicate.
 pub fn named(cx: &mut CallContext<'_>, at: u32) -> Result<(u64, i32)> {
     let most = c::MPI_MAX_STRINGTAG_LEN.cast_unsigned() as usize;
     let Some(name) = cx.memory().read_string(super::out(at)?, most)? else {
-        return Err(MpiError::arg(format!("the tag's name is longer than {most} bytes")));
+        return Err(MpiError::arg(format!("the string tag is longer than {most} bytes")));
     };
-    // Both numbers come from one hash, so that different names differ in both.
+    // FNV-1a. The context and the tag are different bits of the hash.
     let start = 0xcbf2_9ce4_8422_2325_u64;
     let hash = name
         .iter()

@@ -1,4 +1,4 @@
-//! Copies of communicators.
+//! Duplicates communicators.
 
 use std::sync::{Arc, OnceLock};
 
@@ -25,8 +25,8 @@ async fn copy(cx: &mut CallContext<'_>, handle: i32, info: InfoHints, at: u32) -
     let comm = cx.rank().comm(handle)?;
     begin(cx, at)?;
     let copied = attributes::copied(cx, &AttributeHolder::Comm(comm.clone(), handle)).await;
-    // A function of the program that fails makes the call fail for all: they would wait for this
-    // rank.
+    // A rank whose copy callback failed still takes part, so that the call fails on all ranks
+    // instead of hanging.
     let (values, plan) = match copied {
         Ok(values) => (values, Ok(CommPlan::draw(cx))),
         Err(error) => (PredefinedAttributes::new(), Err(error)),
@@ -43,7 +43,7 @@ async fn copy(cx: &mut CallContext<'_>, handle: i32, info: InfoHints, at: u32) -
     cx.memory().write_i32(at, handle)
 }
 
-/// A copy with these attributes and hints.
+/// Builds the duplicate, with the given context, attributes and hints.
 fn heir(
     comm: &Communicator,
     context: u64,
@@ -73,7 +73,7 @@ pub async fn idup_with_info(cx: &mut CallContext<'_>, args: &CallArguments) -> R
     later(cx, args.i32(0), info, args.ptr(2), args.ptr(3)).await
 }
 
-/// Attributes are copied now; the handle is good when the request is complete.
+/// Copies the attributes immediately. The new handle becomes usable when the request completes.
 async fn later(
     cx: &mut CallContext<'_>,
     handle: i32,

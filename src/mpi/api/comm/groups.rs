@@ -1,4 +1,4 @@
-//! Groups.
+//! Group accessors, constructors and destructors.
 
 use super::{count, out, too_many};
 use crate::mpi::api::env::session;
@@ -7,10 +7,10 @@ use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::error::{Result, error};
 use crate::mpi::group::{GroupComparison, ProcessGroup};
 
-/// Ranks translated at once.
+/// The number of ranks translated at a time, which bounds the host memory used.
 const PIECE: usize = 1 << 16;
 
-/// Keeps a group: its handle. An empty one has the handle that all empty ones have.
+/// Registers a group and returns its handle. All empty groups have the handle `MPI_GROUP_EMPTY`.
 pub fn insert(cx: &mut CallContext<'_>, group: ProcessGroup) -> Result<i32> {
     if group.size() == 0 {
         return Ok(c::MPI_GROUP_EMPTY);
@@ -49,7 +49,7 @@ pub fn translate_ranks(cx: &mut CallContext<'_>, args: &CallArguments) -> Result
         }
         match u32::try_from(rank).ok().and_then(|rank| from.world_rank(rank)) {
             Some(member) => Ok(to.rank_of(member).map_or(c::MPI_UNDEFINED.into(), i64::from)),
-            None => error(c::MPI_ERR_RANK, format!("{rank} is no rank of the first group")),
+            None => error(c::MPI_ERR_RANK, format!("invalid rank {rank} in the first group")),
         }
     };
     for start in (0..count).step_by(PIECE) {
@@ -93,12 +93,13 @@ pub fn difference(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
     combine(cx, args, ProcessGroup::difference)
 }
 
-/// The group and the ranks that a call names. More than there are cannot be distinct.
+/// Parses a group and an array of ranks. The ranks must be distinct, so the group's size bounds
+/// their number.
 fn ranks(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<(ProcessGroup, Vec<i64>)> {
     let group = cx.rank().group(args.i32(0))?;
     let most = group.members().len();
     let class = if args.int(1) < 0 { c::MPI_ERR_ARG } else { c::MPI_ERR_RANK };
-    let count = count(args.int(1), most, class, "ranks of a group")?;
+    let count = count(args.int(1), most, class, "ranks")?;
     let ranks = match count {
         0 => Vec::new(),
         _ => cx.memory().read_array(out(args.ptr(2))?, count, false)?,
@@ -122,7 +123,7 @@ fn ranges(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<(ProcessGrou
     let group = cx.rank().group(args.i32(0))?;
     let most = group.members().len();
     let class = if args.int(1) < 0 { c::MPI_ERR_ARG } else { c::MPI_ERR_RANK };
-    let count = count(args.int(1), most, class, "ranges of a group")?;
+    let count = count(args.int(1), most, class, "ranges")?;
     let numbers = match count {
         0 => Vec::new(),
         _ => cx.memory().read_array(out(args.ptr(2))?, count * 3, false)?,
@@ -144,7 +145,7 @@ pub fn range_excl(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
     give(cx, args.ptr(3), made)
 }
 
-/// The empty group stays, though its handle may be returned.
+/// Freeing `MPI_GROUP_EMPTY` is allowed, and only resets the program's handle.
 pub fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let at = out(args.ptr(0))?;
     let handle = cx.memory().read_i32(at)?;
@@ -165,15 +166,14 @@ pub fn of_comm(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 pub fn remote_of_comm(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     match &cx.rank().comm(args.i32(0))?.remote {
         Some(remote) => give(cx, args.ptr(1), remote.clone()),
-        None => error(c::MPI_ERR_COMM, "the communicator is no intercommunicator"),
+        None => error(c::MPI_ERR_COMM, "the communicator is not an intercommunicator"),
     }
 }
 
-/// The process sets of a session are groups.
 pub fn from_session_pset(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let most = c::MPI_MAX_PSET_NAME_LEN.cast_unsigned() as usize;
     let Some(name) = cx.memory().read_string(out(args.ptr(1))?, most)? else {
-        return error(c::MPI_ERR_ARG, "the name of a process set is too long");
+        return error(c::MPI_ERR_ARG, "the process set name is too long");
     };
     let group = session::group_of(cx, args.i32(0), &name)?;
     give(cx, args.ptr(2), group)

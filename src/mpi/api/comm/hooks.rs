@@ -1,4 +1,4 @@
-//! What this section uses of others.
+//! Wrappers around the functions of other sections that communicators need.
 
 use std::sync::Arc;
 
@@ -13,17 +13,18 @@ use crate::mpi::error::Result;
 
 pub use info::{InfoHints, hints, tell};
 
-/// An info object with these hints.
+/// Creates an info object and returns its handle.
 pub fn insert_hints(cx: &mut CallContext<'_>, hints: InfoHints) -> Result<i32> {
     info::insert(cx.rank(), hints)
 }
 
-/// What an error handler does.
+/// Resolves the handle of a communicator error handler.
 pub fn errhandler(cx: &mut CallContext<'_>, handle: i32) -> Result<Errhandler> {
     handlers::of(cx.rank(), handle, HandleKind::Comm)
 }
 
-/// Of these ranks of the world, the lowest that is on this rank's node, and whether all are.
+/// Returns the lowest of these world ranks that is on this node, and whether all of them are on
+/// this node.
 pub fn node(cx: &mut CallContext<'_>, ranks: &[u32]) -> (u32, bool) {
     let endpoint = &cx.rank().endpoint;
     let mine = endpoint.node_of(endpoint.rank());
@@ -31,12 +32,11 @@ pub fn node(cx: &mut CallContext<'_>, ranks: &[u32]) -> (u32, bool) {
     (here.iter().copied().min().copied().unwrap_or(0), here.len() == ranks.len())
 }
 
-/// Whether a handle is a datatype's.
 pub fn is_type(cx: &mut CallContext<'_>, handle: i32) -> Result<()> {
     types::any(cx, handle).map(drop)
 }
 
-/// A handle of a request, whose errors are those of a communicator.
+/// Registers a request whose errors go to the handler of `comm`, and returns its handle.
 pub fn request(
     cx: &mut CallContext<'_>,
     comm: &Arc<Communicator>,

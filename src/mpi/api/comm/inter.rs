@@ -1,4 +1,4 @@
-//! Communicators between two groups.
+//! Creates and merges intercommunicators.
 
 use bytes::Bytes;
 
@@ -13,7 +13,7 @@ use crate::mpi::exchange::{
 };
 use crate::mpi::group::ProcessGroup;
 
-/// Two groups who know of each other by their leaders, who share a communicator.
+/// `MPI_Intercomm_create`. The leaders of the two groups communicate over a peer communicator.
 pub async fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let comm = intra(cx, args.i32(0))?;
     let leader = leader(&comm.group, args.int(1))?;
@@ -29,21 +29,22 @@ pub async fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()
     give(cx, args.ptr(5), made)
 }
 
-/// This leader's way to the other, whose rank only the leaders are given.
+/// Parses the peer communicator, the remote leader and the tag, which are significant only at the
+/// leader.
 fn leaders(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<LeaderPair> {
     let (peers, tag) = (cx.rank().comm(args.i32(2))?, args.i32(4));
     let other = u32::try_from(args.i32(3)).ok().and_then(|rank| peers.peers().world_rank(rank));
     let Some(other) = other else {
-        let why = format!("{} is no rank of the leaders' communicator", args.i32(3));
+        let why = format!("invalid remote leader {} in the peer communicator", args.i32(3));
         return error(c::MPI_ERR_RANK, why);
     };
     if tag < 0 {
-        return error(c::MPI_ERR_TAG, format!("the tag {tag} is negative"));
+        return error(c::MPI_ERR_TAG, format!("invalid tag {tag}"));
     }
     Ok(LeaderPair::chosen(&cx.rank().endpoint, (peers.context, tag), other))
 }
 
-/// The same without any communicator.
+/// `MPI_Intercomm_create_from_groups`. The leaders find each other by a string tag.
 pub async fn create_from_groups(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let group = cx.rank().group(args.i32(0))?;
     let within = named(cx, args.ptr(4))?;
@@ -51,7 +52,7 @@ pub async fn create_from_groups(cx: &mut CallContext<'_>, args: &CallArguments) 
     let errhandler = hooks::errhandler(cx, args.i32(6))?;
     begin(cx, args.ptr(7))?;
     let Some(rank) = group.rank_of(cx.rank().endpoint.rank()) else {
-        return error(c::MPI_ERR_GROUP, "the caller is not in the local group");
+        return error(c::MPI_ERR_GROUP, "the calling rank is not in the local group");
     };
     let leader = leader(&group, args.int(1))?;
     let pair = match leader == rank {
@@ -76,18 +77,21 @@ pub async fn create_from_groups(cx: &mut CallContext<'_>, args: &CallArguments) 
 fn remote_leader(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<u32> {
     let remote = cx.rank().group(args.i32(2))?;
     let other = leader(&remote, args.int(3))?;
-    Ok(remote.world_rank(other).unwrap_or(0))
+    Ok(remote.world_rank(other).expect("the leader was checked to be in the group"))
 }
 
 fn leader(group: &ProcessGroup, rank: i64) -> Result<u32> {
     match u32::try_from(rank).ok().filter(|rank| *rank < group.size()) {
         Some(rank) => Ok(rank),
-        None => error(c::MPI_ERR_RANK, format!("{rank} is no rank of a group of {}", group.size())),
+        None => {
+            error(c::MPI_ERR_RANK, format!("invalid leader {rank} (group size {})", group.size()))
+        }
     }
 }
 
-/// The leaders find a context and tell each other their groups; then they tell their own. What a
-/// leader cannot do is told to its group, which would wait for it.
+/// Returns the new context and the remote group. The leaders exchange their plans, and each
+/// broadcasts both to its own group. A leader that fails broadcasts the error instead, so that its
+/// group does not hang.
 async fn join(
     cx: &mut CallContext<'_>,
     circle: ExchangeCircle,
@@ -105,7 +109,7 @@ async fn join(
         Ok(Some(pair)) => {
             let mine = plan.encode();
             let there = match pair.other == cx.rank().endpoint.rank() {
-                // Nobody can lead both.
+                // One rank cannot lead both groups.
                 true => Err(c::MPI_ERR_COMM),
                 false => cx.wait(pair.swap(&Ok(mine.clone()))).await,
             };
@@ -122,7 +126,7 @@ async fn join(
     }
 }
 
-/// Both plans, if the groups may be those of an intercommunicator.
+/// Concatenates both plans, after checking that the groups are disjoint.
 fn checked(mine: &Bytes, there: &Bytes, local: &ProcessGroup) -> ToldBytes {
     let plan = CommPlan::decode(there).map_err(|error| class_of(&error))?;
     match ProcessGroup::new(plan.group).apart(local) {
@@ -131,7 +135,7 @@ fn checked(mine: &Bytes, there: &Bytes, local: &ProcessGroup) -> ToldBytes {
     }
 }
 
-/// Both groups in one. Who says `high` comes after who does not.
+/// `MPI_Intercomm_merge`. The group that sets `high` is ordered after the one that does not.
 pub async fn merge(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let comm = cx.rank().comm(args.i32(0))?;
     begin(cx, args.ptr(2))?;
@@ -143,7 +147,8 @@ pub async fn merge(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()>
     let (Some(here), Some(there)) = (plans.local.first(), plans.remote.first()) else {
         return Err(strange());
     };
-    // Where both say the same, the first rank of the world is first.
+    // If both groups pass the same `high`, the one whose first member has the lower world rank is
+    // first.
     let order =
         |plan: &super::CommPlan, group: &ProcessGroup| (plan.numbers.0, group.world_rank(0));
     let group = match order(here, &comm.group) < order(there, &remote) {

@@ -1,4 +1,4 @@
-//! Keys of attributes.
+//! Creates and frees attribute keys.
 
 use super::out;
 use crate::mpi::attributes::AttributeOwner;
@@ -9,13 +9,13 @@ use crate::mpi::error::{Result, error};
 fn create(cx: &mut CallContext<'_>, args: &CallArguments, owner: AttributeOwner) -> Result<()> {
     let (copy, delete, at) = (args.ptr(0), args.ptr(1), out(args.ptr(2))?);
     if delete == c::MPI_COMM_DUP_FN.cast_unsigned() {
-        // As a copy function this number says "copy the value".
-        return Err(end("a callback has place 1 in the function table, which the standard's \
-                        MPI_COMM_DUP_FN has: link with --table-base=16, as faasm-mpicc does"));
+        // Index 1 is reserved, because as a copy callback it would mean "copy the value".
+        return Err(end("a callback is at index 1 of the function table, which is reserved for \
+             MPI_COMM_DUP_FN; link with --table-base=16, as faasm-mpicc does"));
     }
     match cx.rank().comm.keys.create(owner, copy, delete, args.ptr(3)) {
         Some(number) => cx.memory().write_i32(at, number),
-        None => error(c::MPI_ERR_NO_MEM, "there are too many keys of attributes: free some"),
+        None => error(c::MPI_ERR_NO_MEM, "too many attribute keys; free those that are unused"),
     }
 }
 
@@ -24,7 +24,9 @@ fn free(cx: &mut CallContext<'_>, args: &CallArguments, owner: AttributeOwner) -
     let number = cx.memory().read_i32(at)?;
     match cx.rank().comm.keys.free(owner, number) {
         true => cx.memory().write_i32(at, c::MPI_KEYVAL_INVALID),
-        false => error(c::MPI_ERR_KEYVAL, format!("{number} is no key that can be freed")),
+        false => {
+            error(c::MPI_ERR_KEYVAL, format!("attribute key {number} is invalid or predefined"))
+        }
     }
 }
 

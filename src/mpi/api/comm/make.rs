@@ -1,4 +1,8 @@
-//! What all calls that make a communicator share.
+//! The steps that all communicator constructors share.
+//!
+//! Each rank allocates a context that is unique in the job, and the ranks exchange their
+//! [`CommPlan`]s in an allgather. The members of each new communicator then choose the same one of
+//! these contexts, so no further agreement is needed.
 
 use std::sync::Arc;
 
@@ -13,25 +17,23 @@ use crate::mpi::error::{MpiError, Result};
 use crate::mpi::exchange::{self, ExchangeCircle};
 use crate::mpi::group::ProcessGroup;
 
-/// What a rank tells the others when they make a communicator.
+/// One rank's contribution to the creation of a communicator.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CommPlan {
-    /// The context of the communicator that it leads, if it leads one.
+    /// The context that the new communicator gets if this rank is its leader.
     pub context: u64,
-    /// Two numbers of the call's.
+    /// Arguments of the constructor, such as the color and key of a split.
     pub numbers: (i32, i32),
-    /// A group of the call's, by ranks in the world.
+    /// The constructor's group argument, as world ranks.
     pub group: Vec<u32>,
 }
 
 impl CommPlan {
-    /// One with a context of its own.
     pub fn draw(cx: &mut CallContext<'_>) -> Self {
         let world_rank = cx.rank().endpoint.rank();
         Self { context: cx.rank().comm.draw(world_rank), ..Self::default() }
     }
 
-    /// As bytes.
     pub fn encode(&self) -> Bytes {
         let mut bytes = Vec::with_capacity(16 + 4 * self.group.len());
         bytes.put_u64_le(self.context);
@@ -41,7 +43,6 @@ impl CommPlan {
         bytes.into()
     }
 
-    /// From bytes.
     pub fn decode(bytes: &Bytes) -> Result<Self> {
         let (context, rest) = bytes.split_first_chunk::<8>().ok_or_else(exchange::strange)?;
         let (words, rest) = rest.as_chunks::<4>();
@@ -57,7 +58,7 @@ impl CommPlan {
     }
 }
 
-/// What everybody of a communicator plans.
+/// The plans of all ranks of a communicator.
 #[derive(Debug, Default)]
 pub struct CommPlans {
     /// The local group, by rank.
@@ -67,14 +68,13 @@ pub struct CommPlans {
 }
 
 impl CommPlans {
-    /// From what everybody told.
     pub fn decode(round: &exchange::ExchangeRound) -> Result<Self> {
         let plans = |all: &[Bytes]| all.iter().map(CommPlan::decode).collect::<Result<Vec<_>>>();
         Ok(Self { local: plans(&round.local)?, remote: plans(&round.remote)? })
     }
 
-    /// The context of the whole communicator's heir: of an intercommunicator both sides must find
-    /// the same.
+    /// Chooses the context for a duplicate of `comm`. Both groups of an intercommunicator choose
+    /// the same one.
     pub fn context(&self, comm: &Communicator) -> Result<u64> {
         let (local, remote) = (self.local.first(), self.remote.first());
         let first = match comm.remote.as_ref().and_then(|remote| remote.world_rank(0)) {
@@ -85,7 +85,7 @@ impl CommPlans {
     }
 }
 
-/// Tells everybody of a communicator a plan; the plans of all.
+/// Sends this rank's plan, or its error, to all ranks of the communicator, and returns all plans.
 pub async fn round(
     cx: &mut CallContext<'_>,
     comm: &Arc<Communicator>,
@@ -94,17 +94,17 @@ pub async fn round(
     let circle = ExchangeCircle::of(&cx.rank().endpoint, comm);
     let told = mine.as_ref().map(CommPlan::encode).map_err(exchange::class_of);
     let round = cx.wait(exchange::round(circle, comm.clone(), told)).await;
-    // The rank's own error is more useful than what the others answered to it.
+    // This rank's own error is more specific than the error of the exchange.
     mine?;
     CommPlans::decode(&round?)
 }
 
-/// Where a communicator comes from: what it takes over.
+/// The communicator from which a new one inherits its session and error handler.
 #[derive(Debug, Clone)]
 pub struct ParentComm(pub Arc<Communicator>);
 
 impl ParentComm {
-    /// A communicator with the parent's error handler. `None` unless this rank is in the group.
+    /// Returns `None` if this rank is not in `group`.
     pub fn child(
         &self,
         cx: &mut CallContext<'_>,
@@ -120,33 +120,34 @@ impl ParentComm {
     }
 }
 
-/// Where the handle goes, which is `MPI_COMM_NULL` until there is one.
+/// Writes `MPI_COMM_NULL` to the output argument, which keeps that value if no communicator is
+/// created.
 pub fn begin(cx: &mut CallContext<'_>, at: u32) -> Result<()> {
     let at = out(at)?;
     cx.memory().write_i32(at, c::MPI_COMM_NULL)
 }
 
-/// Keeps a communicator: its handle.
+/// Registers a communicator with the engine, and returns a new handle for it.
 pub fn insert(cx: &mut CallContext<'_>, comm: Communicator) -> Result<i32> {
     announce(&cx.rank().endpoint, &comm, comm.context);
     keep(cx, comm)
 }
 
-/// Keeps one that is not known to the engine yet.
+/// Returns a new handle for a communicator, without registering it with the engine.
 pub fn keep(cx: &mut CallContext<'_>, comm: Communicator) -> Result<i32> {
     cx.rank().comms.insert(comm.into()).ok_or_else(too_many)
 }
 
-/// Tells the engine of a communicator like this one, in its own context.
+/// Tells the engine that `context` has the same members as `comm`.
 pub fn announce(endpoint: &RankEndpoint, comm: &Communicator, context: u64) {
     let remote = comm.remote.as_ref().map_or(&[][..], ProcessGroup::members);
-    // Of one with all ranks there is nothing to tell.
+    // The engine assumes that an unregistered context contains all ranks.
     if comm.group.members().len() + remote.len() < endpoint.size() as usize {
         endpoint.has_members(context, &[comm.group.members(), remote].concat());
     }
 }
 
-/// Writes the handle of the new communicator to where the program wants it.
+/// Registers the new communicator, if any, and writes its handle to guest memory.
 pub fn give(cx: &mut CallContext<'_>, at: u32, comm: Option<Communicator>) -> Result<()> {
     let handle = match comm {
         Some(comm) => insert(cx, comm)?,
@@ -155,12 +156,14 @@ pub fn give(cx: &mut CallContext<'_>, at: u32, comm: Option<Communicator>) -> Re
     cx.memory().write_i32(at, handle)
 }
 
-/// A communicator that is not an intercommunicator.
+/// Resolves a handle that must refer to an intracommunicator.
 pub fn intra(cx: &mut CallContext<'_>, handle: i32) -> Result<Arc<Communicator>> {
     let comm = cx.rank().comm(handle)?;
     match comm.remote {
         None => Ok(comm),
-        Some(_) => Err(MpiError::new(c::MPI_ERR_COMM, "the call takes no intercommunicator")),
+        Some(_) => {
+            Err(MpiError::new(c::MPI_ERR_COMM, "intercommunicators are not allowed in this call"))
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Groups, communicators, attributes.
+//! Groups, communicators and attribute caching.
 
 mod attributes;
 mod basics;
@@ -26,7 +26,6 @@ use crate::mpi::context::CallContext;
 use crate::mpi::dispatch::{HandlerTable, MpiHandler, waits};
 use crate::mpi::error::{MpiError, Result, error};
 
-/// The calls.
 pub const TABLE: HandlerTable = &[
     ("MPI_Group_size", MpiHandler::Now(groups::size)),
     ("MPI_Group_rank", MpiHandler::Now(groups::rank)),
@@ -41,10 +40,6 @@ pub const TABLE: HandlerTable = &[
     ("MPI_Group_range_excl", MpiHandler::Now(groups::range_excl)),
     ("MPI_Group_free", MpiHandler::Now(groups::free)),
     ("MPI_Group_from_session_pset", MpiHandler::Now(groups::from_session_pset)),
-    ("MPI_Group_toint", MpiHandler::Value(|_, args| args.int(0))),
-    ("MPI_Group_fromint", MpiHandler::Value(|_, args| args.int(0))),
-    ("MPI_Comm_toint", MpiHandler::Value(|_, args| args.int(0))),
-    ("MPI_Comm_fromint", MpiHandler::Value(|_, args| args.int(0))),
     ("MPI_Comm_group", MpiHandler::Now(groups::of_comm)),
     ("MPI_Comm_remote_group", MpiHandler::Now(groups::remote_of_comm)),
     ("MPI_Comm_rank", MpiHandler::Now(basics::rank)),
@@ -92,29 +87,30 @@ pub const TABLE: HandlerTable = &[
     ("MPI_Attr_delete", waits!(attributes::delete_comm)),
 ];
 
-/// What this section keeps of a rank.
+/// A rank's context allocator and attribute state.
 #[derive(Debug, Default)]
 pub struct CommCalls {
-    /// Contexts drawn.
+    /// The number of contexts that this rank has allocated.
     drawn: u64,
-    /// Keys of attributes.
     keys: AttributeKeys,
-    /// Attributes of datatypes, by handle.
+    /// Attributes of datatypes, by datatype handle.
     types: BTreeMap<i32, AttributeValues>,
-    /// Where the values of predefined attributes are in the program's memory.
+    /// The address of the guest memory that holds the values of the predefined attributes.
     predefined: Option<u32>,
 }
 
 impl CommCalls {
-    /// A context that no other communicator has, on any rank.
+    /// Allocates a context id. It contains the world rank, so it is unique in the job without any
+    /// communication.
     pub fn draw(&mut self, world_rank: u32) -> u64 {
         self.drawn += 1;
         ((u64::from(world_rank) + 1) << 40) | (self.drawn << 1)
     }
 }
 
-/// Before MPI ends: the attributes of `MPI_COMM_SELF` are deleted, the last one set first; then
-/// those of `MPI_COMM_WORLD`, which the standard leaves open and programs count on.
+/// Deletes the attributes of `MPI_COMM_SELF` in reverse order of creation, as `MPI_Finalize`
+/// requires. Then deletes those of `MPI_COMM_WORLD`, which the standard does not require but
+/// programs rely on.
 pub async fn finalize(cx: &mut CallContext<'_>) -> Result<()> {
     let (itself, world) = (cx.rank().itself.clone(), cx.rank().world.clone());
     attributes::delete_all(cx, &attributes::AttributeHolder::Comm(itself, c::MPI_COMM_SELF))
@@ -122,24 +118,22 @@ pub async fn finalize(cx: &mut CallContext<'_>) -> Result<()> {
     attributes::delete_all(cx, &attributes::AttributeHolder::Comm(world, c::MPI_COMM_WORLD)).await
 }
 
-/// An address to write to.
 pub(in crate::mpi::api) fn out(at: u32) -> Result<u32> {
     match at {
-        0 => error(c::MPI_ERR_ARG, "a result has nowhere to go: its address is NULL"),
+        0 => error(c::MPI_ERR_ARG, "a pointer argument is null"),
         at => Ok(at),
     }
 }
 
-/// A number of something, at most `most`, of this class when it is wrong.
+/// Checks that `value` is in `0..=max`. An error has the given class, and `what` is a plural noun.
 pub(in crate::mpi::api) fn count(value: i64, most: usize, class: i32, what: &str) -> Result<usize> {
     match usize::try_from(value) {
         Ok(count) if count <= most => Ok(count),
-        Ok(count) => error(class, format!("{count} {what}: at most {most} are possible here")),
-        Err(_) => error(class, format!("{value} is no number of {what}")),
+        Ok(count) => error(class, format!("too many {what}: {count} (the maximum is {most})")),
+        Err(_) => error(class, format!("invalid number of {what}: {value}")),
     }
 }
 
-/// Where communicators end.
 fn too_many() -> MpiError {
-    MpiError::new(c::MPI_ERR_NO_MEM, "there are too many communicators or groups: free some")
+    MpiError::new(c::MPI_ERR_NO_MEM, "too many communicators or groups; free those that are unused")
 }

@@ -1,11 +1,11 @@
-//! Names and hints of communicators.
+//! Names and info hints of communicators.
 
 use super::{hooks, out};
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::error::Result;
 
-/// A longer name is cut.
+/// A name that is too long is truncated.
 pub fn set_name(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let comm = cx.rank().comm(args.i32(0))?;
     let at = out(args.ptr(1))?;
@@ -29,7 +29,7 @@ pub fn get_name(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     cx.memory().write_i32(len_at, i32::try_from(name.len().min(room - 1)).unwrap_or(0))
 }
 
-/// Hints that are not given stay as they are.
+/// Merges the given hints into the existing ones.
 pub fn set_info(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let comm = cx.rank().comm(args.i32(0))?;
     let info = hooks::hints(cx, args.i32(1))?;

@@ -1,4 +1,5 @@
-//! Attributes that the standard says communicators have. Programs get the address of a value.
+//! The predefined attributes of communicators. As the standard requires, the program receives a
+//! pointer to each value.
 
 use super::out;
 use crate::mpi::api::p2p::TAG_UB;
@@ -6,7 +7,7 @@ use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::error::{MpiError, Result};
 
-/// Their keys: each value is at the place that its key has here.
+/// The predefined keys, in the order in which their values are stored in guest memory.
 const KEYS: [i32; 7] = [
     c::MPI_TAG_UB,
     c::MPI_IO,
@@ -17,14 +18,14 @@ const KEYS: [i32; 7] = [
     c::MPI_UNIVERSE_SIZE,
 ];
 
-/// The value of a key; `None` of one that the program made.
+/// Returns the value of a predefined attribute, or `None` for any other key.
 pub fn value(cx: &mut CallContext<'_>, key: i32) -> Option<i32> {
     Some(match key {
         c::MPI_TAG_UB => TAG_UB,
-        // Every rank can write.
+        // Every rank can do I/O.
         c::MPI_IO => c::MPI_ANY_SOURCE,
         c::MPI_HOST => c::MPI_PROC_NULL,
-        // Nodes have clocks of their own.
+        // The clocks of different nodes are not synchronised.
         c::MPI_WTIME_IS_GLOBAL | c::MPI_APPNUM => 0,
         c::MPI_LASTUSEDCODE => cx.rank().env.classes.last_used(),
         c::MPI_UNIVERSE_SIZE => i32::try_from(cx.rank().endpoint.size()).unwrap_or(i32::MAX),
@@ -32,7 +33,7 @@ pub fn value(cx: &mut CallContext<'_>, key: i32) -> Option<i32> {
     })
 }
 
-/// Puts the value where the program can read it, and returns the address.
+/// Stores the value in guest memory, and writes its address to the output argument.
 pub async fn get(cx: &mut CallContext<'_>, args: &CallArguments, value: i32) -> Result<()> {
     let (at, flag) = (out(args.ptr(2))?, out(args.ptr(3))?);
     let block = match cx.rank().comm.predefined {
@@ -40,14 +41,15 @@ pub async fn get(cx: &mut CallContext<'_>, args: &CallArguments, value: i32) -> 
         None => {
             let len = u32::try_from(KEYS.len() * 4).unwrap_or(0);
             let block = cx.malloc(len).await?.ok_or_else(|| {
-                MpiError::new(c::MPI_ERR_NO_MEM, "the program has no memory left for attributes")
+                MpiError::new(c::MPI_ERR_NO_MEM, "failed to allocate program memory for attributes")
             })?;
             cx.rank().comm.predefined = Some(block);
             block
         }
     };
-    let place = KEYS.iter().position(|key| *key == args.i32(1)).unwrap_or(0);
-    let place = block + u32::try_from(place * 4).unwrap_or(0);
+    let index = KEYS.iter().position(|key| *key == args.i32(1));
+    let index = index.expect("only predefined keys have a predefined value");
+    let place = block + u32::try_from(index * 4).unwrap_or(0);
     cx.memory().write_i32(place, value)?;
     cx.memory().write_i32(at, place.cast_signed())?;
     cx.memory().write_i32(flag, 1)

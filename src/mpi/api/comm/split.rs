@@ -1,4 +1,4 @@
-//! Splits communicators by what their ranks choose.
+//! `MPI_Comm_split` and `MPI_Comm_split_type`.
 
 use std::sync::Arc;
 
@@ -15,13 +15,13 @@ pub async fn split(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()>
     let (color, key) = (args.i32(1), args.i32(2));
     begin(cx, args.ptr(3))?;
     if color < 0 && color != c::MPI_UNDEFINED {
-        return error(c::MPI_ERR_ARG, format!("the color {color} is negative"));
+        return error(c::MPI_ERR_ARG, format!("invalid color {color}"));
     }
     let made = parted(cx, comm, color, key).await?;
     give(cx, args.ptr(3), made)
 }
 
-/// Those of one color, by key, and by rank where keys are the same.
+/// Creates the communicator of all ranks with this color, ordered by key and then by rank.
 pub async fn parted(
     cx: &mut CallContext<'_>,
     comm: Arc<Communicator>,
@@ -45,37 +45,38 @@ pub async fn parted(
     Ok(ParentComm(comm).child(cx, context, group, there))
 }
 
-/// Those of a color in order, and the context that the first of them drew.
+/// Returns the context that the first rank of a color allocated, and the ordered group of that
+/// color.
 fn of_color(plans: &[CommPlan], group: &ProcessGroup, color: i32) -> Option<(u64, ProcessGroup)> {
     let all = plans.iter().zip(group.members());
     let mut chosen: Vec<_> = all.filter(|(plan, _)| plan.numbers.0 == color).collect();
-    // A stable order: ranks decide where keys are the same.
+    // The sort is stable, so equal keys stay in rank order.
     chosen.sort_by_key(|(plan, _)| plan.numbers.1);
     let context = chosen.first()?.0.context;
     Some((context, ProcessGroup::new(chosen.into_iter().map(|(_, member)| *member).collect())))
 }
 
-/// The key of hints that names what ranks share.
+/// The info key that names a shared hardware resource.
 const KIND: &[u8] = b"mpi_hw_resource_type";
-/// What those of a node share.
+/// The resource that the ranks of a node share.
 const RESOURCE: &[u8] = b"mpi_shared_memory";
 
-/// What a split asks for.
+/// How `MPI_Comm_split_type` groups the ranks.
 enum SplitKey {
-    /// The rank is in none.
+    /// This rank joins no new communicator.
     None,
-    /// Those of a node.
+    /// One communicator per node.
     Node,
-    /// Those of a node, if not all are of one.
+    /// One communicator per node, but none if all ranks are on the same node.
     SmallerThanAll,
-    /// All.
+    /// One communicator for all ranks.
     Whole,
-    /// Each for itself.
+    /// One communicator per rank.
     Own,
 }
 
-/// What hints ask for that name a kind of resource, or a set of processes. Nodes are the only parts
-/// of the machine that ranks are known to share.
+/// Interprets the hints of a guided split, which name a resource or a process set. A node is the
+/// only hardware resource that ranks are known to share.
 fn guided(kind: i32, info: &InfoHints) -> SplitKey {
     let hint = |key: &[u8]| info.get(key).map(Vec::as_slice);
     if hint(KIND) == Some(RESOURCE) {
@@ -98,9 +99,9 @@ pub async fn split_type(cx: &mut CallContext<'_>, args: &CallArguments) -> Resul
         c::MPI_COMM_TYPE_SHARED => SplitKey::Node,
         c::MPI_COMM_TYPE_HW_UNGUIDED => SplitKey::SmallerThanAll,
         c::MPI_COMM_TYPE_HW_GUIDED | c::MPI_COMM_TYPE_RESOURCE_GUIDED => guided(kind, &info),
-        _ => return error(c::MPI_ERR_ARG, format!("{kind} is no way to split a communicator")),
+        _ => return error(c::MPI_ERR_ARG, format!("invalid split type {kind}")),
     };
-    // Both groups of an intercommunicator are parted alike.
+    // Both groups of an intercommunicator must compute the same color for a node.
     let remote = comm.remote.as_ref().map_or(&[][..], ProcessGroup::members);
     let (first, whole) = hooks::node(cx, &[comm.group.members(), remote].concat());
     let color = match part {
@@ -113,7 +114,7 @@ pub async fn split_type(cx: &mut CallContext<'_>, args: &CallArguments) -> Resul
     let made = parted(cx, comm, color, key).await?;
     if let (Some(made), SplitKey::Node | SplitKey::SmallerThanAll) = (&made, part) {
         made.state.lock().info.insert(KIND.to_vec(), RESOURCE.to_vec());
-        // A program that does not say what is to be shared is told what is.
+        // An unguided split reports the resource that it chose in the program's info object.
         if kind == c::MPI_COMM_TYPE_HW_UNGUIDED {
             hooks::tell(cx.rank(), args.i32(3), KIND, RESOURCE);
         }

@@ -1,17 +1,17 @@
-//! Error classes and codes, and what they say. A code of ours is its class.
+//! Error classes, codes and strings. Every predefined error code is equal to its class.
 
 use std::collections::BTreeMap;
 
 use crate::mpi::constants as c;
 use crate::mpi::error::{Result, error};
 
-/// Most classes and codes that a program may add.
-const MOST: usize = 4096;
+/// The maximum number of user-defined classes and codes, in total.
+const MAX_USER_CODES: usize = 4096;
 
-/// What a program added.
+/// The user-defined error classes and codes of a rank.
 #[derive(Debug, Default)]
 pub struct ErrorClasses {
-    /// Added codes with their class; a class is its own.
+    /// Maps each code to its class. A class maps to itself.
     added: BTreeMap<i32, i32>,
     texts: BTreeMap<i32, Vec<u8>>,
 }
@@ -22,8 +22,8 @@ impl ErrorClasses {
         self.added.last_key_value().map_or(c::MPI_ERR_LASTCODE, |(code, _)| *code)
     }
 
-    /// The class of a code. Programs ask for all up to the last of the standard: those between that
-    /// mean nothing are unknown errors.
+    /// Returns the class of a code. Some programs query every number up to `MPI_ERR_LASTCODE`, so
+    /// unassigned ones are `MPI_ERR_UNKNOWN`.
     pub fn class(&self, code: i32) -> Result<i32> {
         if name(code).is_some() {
             return Ok(code);
@@ -31,11 +31,11 @@ impl ErrorClasses {
         match self.added.get(&code) {
             Some(class) => Ok(*class),
             None if (0..c::MPI_ERR_LASTCODE).contains(&code) => Ok(c::MPI_ERR_UNKNOWN),
-            None => error(c::MPI_ERR_ARG, format!("{code} is no error code")),
+            None => error(c::MPI_ERR_ARG, format!("invalid error code {code}")),
         }
     }
 
-    /// What a code says.
+    /// Returns the error string of a code, which is empty if a user-defined code has none.
     pub fn text(&self, code: i32) -> Result<Vec<u8>> {
         match name(self.class(code)?) {
             Some((name, what)) if !self.added.contains_key(&code) => {
@@ -45,76 +45,74 @@ impl ErrorClasses {
         }
     }
 
-    /// Adds a class.
     pub fn add_class(&mut self) -> Result<i32> {
         let code = self.next()?;
         self.added.insert(code, code);
         Ok(code)
     }
 
-    /// Adds a code to a class.
     pub fn add_code(&mut self, class: i32) -> Result<i32> {
         if self.class(class)? != class {
-            return error(c::MPI_ERR_ARG, format!("{class} is a code, not a class"));
+            return error(c::MPI_ERR_ARG, format!("{class} is an error code, not an error class"));
         }
         let code = self.next()?;
         self.added.insert(code, class);
         Ok(code)
     }
 
-    /// Says what an added class or code says.
+    /// Sets the error string of a user-defined class or code.
     pub fn set_text(&mut self, code: i32, text: Vec<u8>) -> Result<()> {
         self.added(code)?;
         self.texts.insert(code, text);
         Ok(())
     }
 
-    /// Removes a class that has no codes.
+    /// Removes a class, which must have no codes and no error string.
     pub fn remove_class(&mut self, class: i32) -> Result<()> {
         if self.added(class)? != class {
-            return error(c::MPI_ERR_ARG, format!("{class} is a code, not a class"));
+            return error(c::MPI_ERR_ARG, format!("{class} is an error code, not an error class"));
         }
         if self.added.iter().any(|(code, of)| *of == class && *code != class) {
-            return error(c::MPI_ERR_ARG, format!("class {class} has codes still"));
+            return error(c::MPI_ERR_ARG, format!("error class {class} still has error codes"));
         }
         if self.texts.contains_key(&class) {
-            return error(c::MPI_ERR_ARG, format!("class {class} has a string still"));
+            return error(c::MPI_ERR_ARG, format!("error class {class} still has an error string"));
         }
         self.added.remove(&class);
         Ok(())
     }
 
-    /// Removes a code.
+    /// Removes a code, which must have no error string.
     pub fn remove_code(&mut self, code: i32) -> Result<()> {
         if self.added(code)? == code {
-            return error(c::MPI_ERR_ARG, format!("{code} is a class, not a code"));
+            return error(c::MPI_ERR_ARG, format!("{code} is an error class, not an error code"));
         }
         if self.texts.contains_key(&code) {
-            return error(c::MPI_ERR_ARG, format!("code {code} has a string still"));
+            return error(c::MPI_ERR_ARG, format!("error code {code} still has an error string"));
         }
         self.added.remove(&code);
         Ok(())
     }
 
-    /// Removes what an added class or code says.
     pub fn remove_text(&mut self, code: i32) -> Result<()> {
         self.added(code)?;
         match self.texts.remove(&code) {
             Some(_) => Ok(()),
-            None => error(c::MPI_ERR_ARG, format!("{code} has no string")),
+            None => error(c::MPI_ERR_ARG, format!("error code {code} has no error string")),
         }
     }
 
     fn added(&self, code: i32) -> Result<i32> {
         match self.added.get(&code) {
             Some(class) => Ok(*class),
-            None => error(c::MPI_ERR_ARG, format!("{code} was not added by the program")),
+            None => error(c::MPI_ERR_ARG, format!("{code} is not a user-defined error code")),
         }
     }
 
     fn next(&self) -> Result<i32> {
-        if self.added.len() >= MOST {
-            return error(c::MPI_ERR_NO_MEM, format!("at most {MOST} classes and codes are added"));
+        if self.added.len() >= MAX_USER_CODES {
+            let why = format!("too many error classes and codes (the maximum is {MAX_USER_CODES})");
+            return error(c::MPI_ERR_NO_MEM, why);
         }
         Ok(self.last_used() + 1)
     }
@@ -122,7 +120,7 @@ impl ErrorClasses {
 
 macro_rules! names {
     ($($name:ident $what:literal,)*) => {
-        /// The name of a class of the standard, and what it means.
+        /// Returns the name and the description of a predefined error class.
         pub fn name(class: i32) -> Option<(&'static str, &'static str)> {
             match class {
                 $(c::$name => Some((stringify!($name), $what)),)*
@@ -134,70 +132,70 @@ macro_rules! names {
 
 names! {
     MPI_SUCCESS "no error",
-    MPI_ERR_BUFFER "the buffer is not valid",
-    MPI_ERR_COUNT "the count is not valid",
-    MPI_ERR_TYPE "the datatype is not valid, or not committed",
-    MPI_ERR_TAG "the tag is not valid",
-    MPI_ERR_COMM "the communicator is not valid",
-    MPI_ERR_RANK "the rank is not valid",
-    MPI_ERR_REQUEST "the request is not valid",
-    MPI_ERR_ROOT "the root is not valid",
-    MPI_ERR_GROUP "the group is not valid",
-    MPI_ERR_OP "the operation is not valid, or not for this datatype",
-    MPI_ERR_TOPOLOGY "the topology is not valid",
-    MPI_ERR_DIMS "the dimensions are not valid",
-    MPI_ERR_ARG "an argument is not valid",
-    MPI_ERR_UNKNOWN "an unknown error",
-    MPI_ERR_TRUNCATE "the message is longer than the receive buffer",
-    MPI_ERR_OTHER "another error",
-    MPI_ERR_INTERN "an error within MPI",
-    MPI_ERR_PENDING "the request is not complete",
-    MPI_ERR_IN_STATUS "the errors are in the statuses",
-    MPI_ERR_ACCESS "access was refused",
-    MPI_ERR_AMODE "the access mode is not valid",
-    MPI_ERR_ASSERT "the assertion is not valid",
-    MPI_ERR_BAD_FILE "the file name is not valid",
-    MPI_ERR_BASE "the base address is not valid",
-    MPI_ERR_CONVERSION "a conversion failed",
-    MPI_ERR_DISP "the displacement is not valid",
-    MPI_ERR_DUP_DATAREP "the data representation is known already",
-    MPI_ERR_FILE_EXISTS "the file exists",
+    MPI_ERR_BUFFER "invalid buffer",
+    MPI_ERR_COUNT "invalid count",
+    MPI_ERR_TYPE "invalid or uncommitted datatype",
+    MPI_ERR_TAG "invalid tag",
+    MPI_ERR_COMM "invalid communicator",
+    MPI_ERR_RANK "invalid rank",
+    MPI_ERR_REQUEST "invalid request",
+    MPI_ERR_ROOT "invalid root",
+    MPI_ERR_GROUP "invalid group",
+    MPI_ERR_OP "invalid operation, or not defined on this datatype",
+    MPI_ERR_TOPOLOGY "invalid topology",
+    MPI_ERR_DIMS "invalid dimensions",
+    MPI_ERR_ARG "invalid argument",
+    MPI_ERR_UNKNOWN "unknown error",
+    MPI_ERR_TRUNCATE "message truncated: it is larger than the receive buffer",
+    MPI_ERR_OTHER "other error",
+    MPI_ERR_INTERN "internal MPI error",
+    MPI_ERR_PENDING "the request is still pending",
+    MPI_ERR_IN_STATUS "the error codes are in the statuses",
+    MPI_ERR_ACCESS "permission denied",
+    MPI_ERR_AMODE "invalid access mode",
+    MPI_ERR_ASSERT "invalid assertion",
+    MPI_ERR_BAD_FILE "invalid file name",
+    MPI_ERR_BASE "invalid base address",
+    MPI_ERR_CONVERSION "data conversion failed",
+    MPI_ERR_DISP "invalid displacement",
+    MPI_ERR_DUP_DATAREP "the data representation is already registered",
+    MPI_ERR_FILE_EXISTS "the file already exists",
     MPI_ERR_FILE_IN_USE "the file is in use",
-    MPI_ERR_FILE "the file is not valid",
-    MPI_ERR_INFO_KEY "the key is too long or empty",
-    MPI_ERR_INFO_NOKEY "there is no such key",
-    MPI_ERR_INFO_VALUE "the value is too long",
-    MPI_ERR_INFO "the info object is not valid",
-    MPI_ERR_IO "input or output failed",
-    MPI_ERR_KEYVAL "the key is not valid",
-    MPI_ERR_LOCKTYPE "the lock type is not valid",
-    MPI_ERR_NAME "the service name is not valid",
-    MPI_ERR_NO_MEM "there is no memory left",
+    MPI_ERR_FILE "invalid file handle",
+    MPI_ERR_INFO_KEY "the info key is empty or too long",
+    MPI_ERR_INFO_NOKEY "info key not found",
+    MPI_ERR_INFO_VALUE "the info value is too long",
+    MPI_ERR_INFO "invalid info object",
+    MPI_ERR_IO "I/O error",
+    MPI_ERR_KEYVAL "invalid attribute key",
+    MPI_ERR_LOCKTYPE "invalid lock type",
+    MPI_ERR_NAME "invalid service name",
+    MPI_ERR_NO_MEM "out of memory",
     MPI_ERR_NOT_SAME "the arguments differ between ranks",
-    MPI_ERR_NO_SPACE "there is no space left",
-    MPI_ERR_NO_SUCH_FILE "there is no such file",
-    MPI_ERR_PORT "the port is not valid",
-    MPI_ERR_QUOTA "a quota is used up",
-    MPI_ERR_READ_ONLY "the file is read only",
-    MPI_ERR_RMA_ATTACH "memory cannot be attached",
-    MPI_ERR_RMA_CONFLICT "accesses to a window conflict",
-    MPI_ERR_RMA_RANGE "memory is not of the window",
-    MPI_ERR_RMA_SHARED "memory cannot be shared",
-    MPI_ERR_RMA_SYNC "the window is not synchronised so",
-    MPI_ERR_SERVICE "the service is not known",
-    MPI_ERR_SIZE "the size is not valid",
-    MPI_ERR_SPAWN "processes could not be spawned",
-    MPI_ERR_UNSUPPORTED_DATAREP "the data representation is not offered",
-    MPI_ERR_UNSUPPORTED_OPERATION "the operation is not offered",
-    MPI_ERR_WIN "the window is not valid",
-    MPI_ERR_RMA_FLAVOR "the window is of the wrong flavor",
+    MPI_ERR_NO_SPACE "no space left",
+    MPI_ERR_NO_SUCH_FILE "no such file",
+    MPI_ERR_PORT "invalid port name",
+    MPI_ERR_QUOTA "quota exceeded",
+    MPI_ERR_READ_ONLY "the file is read-only",
+    MPI_ERR_RMA_ATTACH "the memory cannot be attached",
+    MPI_ERR_RMA_CONFLICT "conflicting accesses to a window",
+    MPI_ERR_RMA_RANGE "the target memory is outside the window",
+    MPI_ERR_RMA_SHARED "the memory cannot be shared",
+    MPI_ERR_RMA_SYNC "incorrect synchronisation of a window",
+    MPI_ERR_SERVICE "unknown service",
+    MPI_ERR_SIZE "invalid size",
+    MPI_ERR_SPAWN "failed to spawn processes",
+    MPI_ERR_UNSUPPORTED_DATAREP "unsupported data representation",
+    MPI_ERR_UNSUPPORTED_OPERATION "unsupported operation",
+    MPI_ERR_WIN "invalid window",
+    MPI_ERR_RMA_FLAVOR "the window has the wrong flavor",
     MPI_ERR_PROC_ABORTED "a process was aborted",
-    MPI_ERR_VALUE_TOO_LARGE "the value does not fit",
-    MPI_ERR_SESSION "the session is not valid",
-    MPI_ERR_ERRHANDLER "the error handler is not valid",
-    MPI_ERR_ABI "the ABI does not fit",
-    MPI_ERR_LASTCODE "the last code of the standard",
+    MPI_ERR_VALUE_TOO_LARGE "the value is too large to store",
+    MPI_ERR_SESSION "invalid session",
+    MPI_ERR_ERRHANDLER "invalid error handler",
+    MPI_ERR_ABI "ABI mismatch",
+    MPI_ERR_LASTCODE "the last predefined error code",
     MPIX_ERR_PROC_FAILED "a process has failed",
-    MPIX_ERR_PROC_FAILED_PENDING "a process that may be the sender has failed",
+    MPIX_ERR_PROC_FAILED_PENDING "a potential sender has failed",
     MPIX_ERR_REVOKED "the communicator was revoked",
 }

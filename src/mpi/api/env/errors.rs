@@ -1,11 +1,10 @@
-//! Error classes, codes and strings.
+//! Handlers that query, add and remove error classes, codes and strings.
 
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::dispatch::{HandlerTable, MpiHandler};
 use crate::mpi::error::{Result, error};
 
-/// The calls.
 pub const TABLE: HandlerTable = &[
     ("MPI_Error_class", MpiHandler::Now(class)),
     ("MPI_Error_string", MpiHandler::Now(string)),
@@ -50,6 +49,6 @@ fn add_string(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let most = c::MPI_MAX_ERROR_STRING.cast_unsigned() as usize - 1;
     match cx.memory().read_string(args.ptr(1), most)? {
         Some(text) => cx.rank().env.classes.set_text(args.i32(0), text),
-        None => error(c::MPI_ERR_ARG, format!("an error string has at most {most} bytes")),
+        None => error(c::MPI_ERR_ARG, format!("the error string is longer than {most} bytes")),
     }
 }

@@ -1,6 +1,6 @@
-//! What a program needs to continue after ranks have failed (user-level failure mitigation): to
-//! learn which failed, to stop all use of a communicator, to agree, and to make one without the
-//! failed ranks.
+//! User-level failure mitigation (ULFM), the MPI extension that lets a program continue after ranks
+//! have failed. The program can query and acknowledge failures, revoke a communicator, run a
+//! fault-tolerant agreement, and shrink a communicator to its surviving ranks.
 
 use crate::instance::RankNews;
 use crate::mpi::agree::{AgreedValue, agree};
@@ -14,7 +14,6 @@ use crate::mpi::engine::{RankRequest, RequestStatus};
 use crate::mpi::error::{Result, error};
 use crate::mpi::group::ProcessGroup;
 
-/// The calls.
 pub const TABLE: HandlerTable = &[
     ("MPIX_Comm_revoke", MpiHandler::Now(revoke)),
     ("MPIX_Comm_is_revoked", MpiHandler::Now(is_revoked)),
@@ -25,18 +24,20 @@ pub const TABLE: HandlerTable = &[
     ("MPIX_Comm_shrink", waits!(shrink)),
 ];
 
-/// The program knows of failures and what to do about them: they are not the job's.
+/// Reports that the program recovers from rank failures, so that they do not count as failures of
+/// the job.
 fn deals(cx: &mut CallContext<'_>) {
     cx.state().host.rank_news(RankNews::Deals);
 }
 
-/// All calls of all ranks on the communicator fail from now on, but for those here.
+/// Makes all further operations on the communicator fail on all ranks, except for those in this
+/// file.
 fn revoke(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     deals(cx);
     let comm = cx.rank().comm(args.i32(0))?;
     match cx.rank().endpoint.revoke(comm.context) {
         true => Ok(()),
-        false => error(c::MPI_ERR_NO_MEM, "too many communicators were revoked"),
+        false => error(c::MPI_ERR_NO_MEM, "too many communicators have been revoked"),
     }
 }
 
@@ -46,7 +47,8 @@ fn is_revoked(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     cx.memory().write_i32(args.ptr(1), i32::from(revoked))
 }
 
-/// The world's ranks of the communicator that failed, in the order in which this rank heard of it.
+/// Returns the failed members of a communicator as world ranks, in the order in which this rank
+/// learned of them.
 fn failed_of(cx: &mut CallContext<'_>, comm: &Communicator) -> Vec<u32> {
     let failed = cx.rank().endpoint.failed();
     let remote = comm.remote.as_ref();
@@ -64,18 +66,18 @@ fn get_failed(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
         true => c::MPI_GROUP_EMPTY,
         false => match cx.rank().groups.insert(ProcessGroup::new(failed)) {
             Some(handle) => handle,
-            None => return error(c::MPI_ERR_NO_MEM, "there are too many groups"),
+            None => return error(c::MPI_ERR_NO_MEM, "too many groups"),
         },
     };
     cx.memory().write_i32(args.ptr(1), handle)
 }
 
-/// A receive from any source goes on without those that were acknowledged.
+/// Acknowledged failures no longer interrupt a receive from `MPI_ANY_SOURCE`.
 fn ack_failed(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     deals(cx);
     let comm = cx.rank().comm(args.i32(0))?;
     let Ok(count) = usize::try_from(args.int(1)) else {
-        return error(c::MPI_ERR_ARG, "the number of failures is negative");
+        return error(c::MPI_ERR_ARG, "the number of failures to acknowledge is negative");
     };
     let failed = failed_of(cx, &comm);
     if count >= failed.len() {
@@ -90,7 +92,6 @@ fn ack_failed(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     cx.memory().write_i32(args.ptr(2), count)
 }
 
-/// This rank's contribution to an agreement.
 fn mine(cx: &mut CallContext<'_>, comm: &Communicator, flag: i32) -> AgreedValue {
     deals(cx);
     let failed = failed_of(cx, comm);
@@ -99,13 +100,12 @@ fn mine(cx: &mut CallContext<'_>, comm: &Communicator, flag: i32) -> AgreedValue
     AgreedValue { flag, context, failed }
 }
 
-/// Whether any of these ranks was not acknowledged by this one.
 fn is_news(cx: &mut CallContext<'_>, comm: &Communicator, failed: &[u32]) -> bool {
     let known = cx.rank().env.acknowledged.get(&comm.context);
     failed.iter().any(|rank| !known.is_some_and(|known| known.contains(rank)))
 }
 
-/// The flag is agreed on also where the call says that a failure was not acknowledged.
+/// Writes the agreed flag even if the call then reports an unacknowledged failure.
 async fn agree_flags(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let comm = cx.rank().comm(args.i32(0))?;
     let flag = cx.memory().read_i32(args.ptr(1))?;
@@ -113,7 +113,9 @@ async fn agree_flags(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<(
     let value = cx.wait(agree(endpoint, comm.clone(), mine)).await?;
     cx.memory().write_i32(args.ptr(1), value.flag)?;
     match is_news(cx, &comm, &value.failed) {
-        true => error(c::MPIX_ERR_PROC_FAILED, "a rank failed and was not acknowledged"),
+        true => {
+            error(c::MPIX_ERR_PROC_FAILED, "a rank has failed, and its failure is not acknowledged")
+        }
         false => Ok(()),
     }
 }
@@ -142,7 +144,7 @@ fn iagree(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     cx.memory().write_i32(args.ptr(2), handle)
 }
 
-/// A communicator of those that are left, in the same order.
+/// Creates a communicator of the surviving ranks, in the same order.
 async fn shrink(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let comm = cx.rank().comm(args.i32(0))?;
     let (endpoint, mine) = (cx.rank().endpoint.clone(), mine(cx, &comm, 0));
@@ -151,7 +153,7 @@ async fn shrink(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let group = ProcessGroup::new(left.copied().collect());
     let me = cx.rank().endpoint.rank();
     let Some(rank) = group.rank_of(me) else {
-        return error(c::MPIX_ERR_PROC_FAILED, "the others take this rank for failed");
+        return error(c::MPIX_ERR_PROC_FAILED, "the other ranks consider this rank to have failed");
     };
     let mut shrunk = Communicator::new(value.context, group, rank, None);
     shrunk.session = comm.session;

@@ -1,4 +1,4 @@
-//! Error handlers: which one an error goes to, and what it does.
+//! Error handlers: selects the handler for an error, and invokes it.
 
 use wasmtime::Val;
 
@@ -11,7 +11,6 @@ use crate::mpi::error::{MpiError, Result, error};
 use crate::mpi::handles::HandleTable;
 use crate::mpi::rank::{InitPhase, MpiRank};
 
-/// The calls.
 pub const TABLE: HandlerTable = &[
     ("MPI_Comm_create_errhandler", MpiHandler::Now(|cx, args| create(cx, args, HandleKind::Comm))),
     ("MPI_Win_create_errhandler", MpiHandler::Now(|cx, args| create(cx, args, HandleKind::Win))),
@@ -32,22 +31,21 @@ pub const TABLE: HandlerTable = &[
     ("MPI_File_call_errhandler", waits!(file_call)),
 ];
 
-/// An error handler that the program made.
 #[derive(Debug, Clone, Copy)]
 struct UserErrhandler {
     function: u32,
     kind: HandleKind,
-    /// Handles that the program has of it.
+    /// The number of times that the program has obtained the handle and not yet freed it.
     uses: u32,
 }
 
-/// Those of a rank.
+/// The user-defined error handlers of a rank.
 #[derive(Debug)]
 pub struct Errhandlers {
     made: HandleTable<UserErrhandler>,
-    /// What `MPI_FILE_NULL` has: of what goes wrong with files, as none can be opened.
+    /// The handler of `MPI_FILE_NULL`. It receives all file errors, because no file can be opened.
     file: Errhandler,
-    /// Room in the program's memory for what a handler is given, while none is called.
+    /// Guest memory for a handler's arguments, which is reused. `None` while it is in use.
     scratch: Option<u32>,
 }
 
@@ -57,18 +55,19 @@ impl Default for Errhandlers {
     }
 }
 
-/// What an error is about.
+/// The object on which an error is raised.
 #[derive(Debug, Clone, Copy)]
 enum ErrorSubject {
     Comm(i32),
     Session(i32),
-    /// A file, of which there are none: `MPI_FILE_NULL`.
+    /// `MPI_FILE_NULL`, the only file handle.
     File,
-    /// Nothing that has a handler, before MPI was initialised or after it ended.
+    /// No object has a handler, because MPI is not initialised or is finalised.
     Nothing,
 }
 
-/// Does with an error what the error handler of what the call is about says; the call's code.
+/// Invokes the error handler of the object that the call refers to. Returns the call's error code,
+/// unless the handler terminates the rank.
 pub async fn raise(
     cx: &mut CallContext<'_>,
     function: &AbiFunction,
@@ -77,11 +76,11 @@ pub async fn raise(
 ) -> wasmtime::Result<i32> {
     let (code, why) = match error {
         MpiError::Mpi(class, why) => (class, why),
-        MpiError::Code(code) => (code, "a callback of the program gave this code".to_owned()),
+        MpiError::Code(code) => (code, "a user callback returned this error code".to_owned()),
         MpiError::End(error) => return Err(error),
     };
     if function.name.starts_with("MPI_T_") {
-        // The standard lets these call no handler.
+        // The functions of the tool interface do not invoke error handlers.
         return Ok(code);
     }
     let blamed = cx.rank().p2p.blame.take();
@@ -96,8 +95,12 @@ pub async fn raise(
         (None, ErrorSubject::File) => cx.rank().env.handlers.file,
         (None, ErrorSubject::Nothing) => Errhandler::Fatal,
     };
-    let text = cx.rank().env.classes.text(code).unwrap_or_default();
-    let text = format!("{}: {}: {why}", function.name, String::from_utf8_lossy(&text));
+    // The description of a predefined class would only repeat the reason.
+    let label = match super::classes::name(code) {
+        Some((name, _)) => name.as_bytes().to_vec(),
+        None => cx.rank().env.classes.text(code).unwrap_or_default(),
+    };
+    let text = format!("{}: {}: {why}", function.name, String::from_utf8_lossy(&label));
     let handle = match (&blamed, about) {
         (Some(comm), _) => cx.rank().handle_of(comm),
         (None, ErrorSubject::Comm(handle) | ErrorSubject::Session(handle)) => handle,
@@ -111,8 +114,9 @@ pub async fn raise(
     }
 }
 
-/// The first communicator or session that a call names, if it is one; no file, if it is about
-/// files; else `MPI_COMM_SELF`, or a session where there is no such.
+/// Selects the call's session argument if it is valid, `MPI_FILE_NULL` for a file function, or the
+/// first communicator argument if it is valid. The fallback is `MPI_COMM_SELF`, or a session if MPI
+/// is not initialised.
 fn about(rank: &MpiRank, function: &AbiFunction, args: &CallArguments) -> ErrorSubject {
     if let Some(at) = function.first(HandleKind::Session)
         && rank.env.sessions.has(args.i32(at))
@@ -131,7 +135,8 @@ fn about(rank: &MpiRank, function: &AbiFunction, args: &CallArguments) -> ErrorS
     }
     let untold = rank.itself.state.lock().errhandler == Errhandler::Fatal;
     match active {
-        // Programs from before MPI 4 only tell MPI_COMM_WORLD, whose errors these were then.
+        // Before MPI 4, these errors were raised on `MPI_COMM_WORLD`, so older programs set a
+        // handler only there.
         true if untold => ErrorSubject::Comm(c::MPI_COMM_WORLD),
         true => ErrorSubject::Comm(c::MPI_COMM_SELF),
         false => rank.env.sessions.only().map_or(ErrorSubject::Nothing, ErrorSubject::Session),
@@ -147,7 +152,7 @@ async fn handle_with(
 ) -> Result<()> {
     match handler {
         Errhandler::Return => Ok(()),
-        // Another rank was the cause: this one does not end the job, but with it.
+        // Another rank caused the error, so the job keeps that rank's reason for aborting.
         Errhandler::Fatal | Errhandler::Abort if is_borne(code) => {
             let endpoint = cx.rank().endpoint.clone();
             endpoint.abort(c::MPIX_ERR_PROC_FAILED, text);
@@ -162,26 +167,28 @@ async fn handle_with(
     }
 }
 
-/// Whether an error says that another rank failed or ended the job.
+/// Whether an error code means that another rank failed or aborted the job.
 fn is_borne(code: i32) -> bool {
     [c::MPI_ERR_PROC_ABORTED, c::MPIX_ERR_PROC_FAILED, c::MPIX_ERR_PROC_FAILED_PENDING]
         .contains(&code)
 }
 
-/// Calls a handler with addresses of the handle and the code.
+/// Calls a user-defined handler with pointers to the object's handle and the error code.
 async fn call(cx: &mut CallContext<'_>, function: u32, about: i32, code: i32) -> Result<()> {
     let scratch = match cx.rank().env.handlers.scratch.take() {
         Some(scratch) => scratch,
         None => match cx.malloc(8).await? {
             Some(scratch) => scratch,
-            None => return error(c::MPI_ERR_NO_MEM, "there is no memory for an error handler"),
+            None => {
+                return error(c::MPI_ERR_NO_MEM, "failed to allocate memory for an error handler");
+            }
         },
     };
     cx.memory().write_i32(scratch, about)?;
     cx.memory().write_i32(scratch + 4, code)?;
     let args = [Val::I32(scratch.cast_signed()), Val::I32((scratch + 4).cast_signed())];
     cx.call(function, &args, false).await?;
-    // A handler that this one called has left its own.
+    // A nested handler call may have left its own scratch memory.
     match cx.rank().env.handlers.scratch.replace(scratch) {
         Some(other) => cx.free(other).await,
         None => Ok(()),
@@ -190,16 +197,16 @@ async fn call(cx: &mut CallContext<'_>, function: u32, about: i32, code: i32) ->
 
 fn create(cx: &mut CallContext<'_>, args: &CallArguments, kind: HandleKind) -> Result<()> {
     if args.ptr(0) == 0 {
-        return Err(MpiError::arg("an error handler's function is NULL"));
+        return Err(MpiError::arg("the error handler function is a null pointer"));
     }
     let made = UserErrhandler { function: args.ptr(0), kind, uses: 1 };
     match cx.rank().env.handlers.made.insert(made) {
         Some(handle) => cx.memory().write_i32(args.ptr(1), handle),
-        None => error(c::MPI_ERR_NO_MEM, "there are too many error handlers"),
+        None => error(c::MPI_ERR_NO_MEM, "too many error handlers"),
     }
 }
 
-/// What is in use goes on; only the handle is void.
+/// Invalidates only the handle. Objects that use the handler keep it.
 fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let handle = cx.memory().read_i32(args.ptr(0))?;
     if !(c::MPI_ERRORS_ARE_FATAL..=c::MPI_ERRORS_RETURN).contains(&handle) {
@@ -214,10 +221,10 @@ fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 }
 
 fn none<T>(handle: i32) -> Result<T> {
-    error(c::MPI_ERR_ERRHANDLER, format!("{handle:#x} is no error handler for this"))
+    error(c::MPI_ERR_ERRHANDLER, format!("invalid error handler {handle:#x} for this call"))
 }
 
-/// What a handle of an error handler says, for objects of this kind.
+/// Resolves the handle of an error handler for objects of the given kind.
 pub fn of(rank: &MpiRank, handle: i32, kind: HandleKind) -> Result<Errhandler> {
     match handle {
         c::MPI_ERRORS_ARE_FATAL => Ok(Errhandler::Fatal),
@@ -230,7 +237,7 @@ pub fn of(rank: &MpiRank, handle: i32, kind: HandleKind) -> Result<Errhandler> {
     }
 }
 
-/// A handle of what an object has: the program frees it.
+/// Returns a handle for an object's error handler. The program must free it.
 fn handle(rank: &mut MpiRank, handler: Errhandler, kind: HandleKind) -> Result<i32> {
     let (function, set_by) = match handler {
         Errhandler::Fatal => return Ok(c::MPI_ERRORS_ARE_FATAL),
@@ -251,7 +258,7 @@ fn handle(rank: &mut MpiRank, handler: Errhandler, kind: HandleKind) -> Result<i
         return Ok(handle);
     }
     let inserted = made.insert(UserErrhandler { function, kind, uses: 1 });
-    inserted.ok_or_else(|| MpiError::new(c::MPI_ERR_NO_MEM, "there are too many error handlers"))
+    inserted.ok_or_else(|| MpiError::new(c::MPI_ERR_NO_MEM, "too many error handlers"))
 }
 
 fn comm_set(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
@@ -299,11 +306,11 @@ async fn session_call(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<
     handle_with(cx, handler, args.i32(0), args.i32(1), why).await
 }
 
-/// The only file that there is a handler of.
+/// Accepts only `MPI_FILE_NULL`, the only file handle that has an error handler.
 fn no_file(args: &CallArguments) -> Result<()> {
     match args.i32(0) {
         c::MPI_FILE_NULL => Ok(()),
-        handle => error(c::MPI_ERR_FILE, format!("{handle:#x} is no file")),
+        handle => error(c::MPI_ERR_FILE, format!("invalid file handle {handle:#x}")),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Info objects: hints by key.
+//! Info objects, which are ordered maps of hints.
 
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
@@ -8,7 +8,6 @@ use crate::mpi::handles::HandleTable;
 pub use crate::mpi::hints::InfoHints;
 use crate::mpi::rank::MpiRank;
 
-/// The calls.
 pub const TABLE: HandlerTable = &[
     ("MPI_Info_create", MpiHandler::Now(create)),
     ("MPI_Info_create_env", MpiHandler::Now(create_env)),
@@ -23,10 +22,9 @@ pub const TABLE: HandlerTable = &[
     ("MPI_Info_get_nthkey", MpiHandler::Now(get_nthkey)),
 ];
 
-/// Most keys of one object.
+/// The maximum number of keys in one info object.
 const MOST_KEYS: usize = 1024;
 
-/// The objects of a rank.
 #[derive(Debug)]
 pub struct InfoObjects(HandleTable<InfoHints>);
 
@@ -36,7 +34,7 @@ impl Default for InfoObjects {
     }
 }
 
-/// The hints of a handle; `MPI_INFO_NULL` has none.
+/// Returns a copy of an info object's hints. `MPI_INFO_NULL` has none.
 pub fn hints(cx: &mut CallContext<'_>, handle: i32) -> Result<InfoHints> {
     match handle {
         c::MPI_INFO_NULL => Ok(InfoHints::new()),
@@ -45,15 +43,15 @@ pub fn hints(cx: &mut CallContext<'_>, handle: i32) -> Result<InfoHints> {
     }
 }
 
-/// A new object with these hints: its handle.
+/// Creates an info object and returns its handle.
 pub fn insert(rank: &mut MpiRank, hints: InfoHints) -> Result<i32> {
     match rank.env.infos.0.insert(hints) {
         Some(handle) => Ok(handle),
-        None => error(c::MPI_ERR_NO_MEM, "there are too many info objects"),
+        None => error(c::MPI_ERR_NO_MEM, "too many info objects"),
     }
 }
 
-/// What the job was started with.
+/// Returns the hints of `MPI_INFO_ENV`, which describe how the job was started.
 fn environment(cx: &mut CallContext<'_>) -> InfoHints {
     let size = cx.rank().endpoint.size().to_string();
     let threads = match cx.rank().env.threads {
@@ -75,8 +73,7 @@ fn environment(cx: &mut CallContext<'_>) -> InfoHints {
     all.map(|(key, value)| (key.into(), value.into())).into()
 }
 
-/// Returns something to a program in the info object that it passed to a call, if it passed its
-/// own.
+/// Sets a hint in an info object that the program passed. Does nothing for a predefined handle.
 pub fn tell(rank: &mut MpiRank, handle: i32, key: &[u8], value: &[u8]) {
     if let Some(hints) = rank.env.infos.0.get_mut(handle) {
         hints.insert(key.to_vec(), value.to_vec());
@@ -86,7 +83,7 @@ pub fn tell(rank: &mut MpiRank, handle: i32, key: &[u8], value: &[u8]) {
 fn find(rank: &mut MpiRank, handle: i32) -> Result<&mut InfoHints> {
     match rank.env.infos.0.get_mut(handle) {
         Some(hints) => Ok(hints),
-        None => error(c::MPI_ERR_INFO, format!("{handle:#x} is no info object that was made")),
+        None => error(c::MPI_ERR_INFO, format!("info object {handle:#x} is invalid or predefined")),
     }
 }
 
@@ -94,7 +91,7 @@ fn key(cx: &CallContext<'_>, at: u32) -> Result<Vec<u8>> {
     let most = c::MPI_MAX_INFO_KEY.cast_unsigned() as usize - 1;
     match cx.memory().read_string(at, most)? {
         Some(key) if !key.is_empty() => Ok(key),
-        _ => error(c::MPI_ERR_INFO_KEY, format!("a key has 1 to {most} bytes")),
+        _ => error(c::MPI_ERR_INFO_KEY, format!("an info key must be 1 to {most} bytes long")),
     }
 }
 
@@ -111,7 +108,7 @@ fn create_env(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 
 fn dup(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let copy = match args.i32(0) {
-        c::MPI_INFO_NULL => return error(c::MPI_ERR_INFO, "MPI_INFO_NULL cannot be copied"),
+        c::MPI_INFO_NULL => return error(c::MPI_ERR_INFO, "MPI_INFO_NULL cannot be duplicated"),
         handle => hints(cx, handle)?,
     };
     let handle = insert(cx.rank(), copy)?;
@@ -130,15 +127,15 @@ fn set(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let key = key(cx, args.ptr(1))?;
     let most = c::MPI_MAX_INFO_VAL.cast_unsigned() as usize - 1;
     let value = match args.ptr(2) {
-        0 => return error(c::MPI_ERR_INFO_VALUE, "the value is NULL"),
+        0 => return error(c::MPI_ERR_INFO_VALUE, "`value` is a null pointer"),
         at => cx.memory().read_string(at, most)?,
     };
     let Some(value) = value else {
-        return error(c::MPI_ERR_INFO_VALUE, format!("a value has at most {most} bytes"));
+        return error(c::MPI_ERR_INFO_VALUE, format!("the info value is longer than {most} bytes"));
     };
     let hints = find(cx.rank(), args.i32(0))?;
     if hints.len() >= MOST_KEYS && !hints.contains_key(&key) {
-        return error(c::MPI_ERR_NO_MEM, format!("at most {MOST_KEYS} keys are kept"));
+        return error(c::MPI_ERR_NO_MEM, format!("too many keys (the maximum is {MOST_KEYS})"));
     }
     hints.insert(key, value);
     Ok(())
@@ -149,11 +146,11 @@ fn delete(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let key = key(cx, args.ptr(1))?;
     match find(cx.rank(), args.i32(0))?.shift_remove(&key) {
         Some(_) => Ok(()),
-        None => error(c::MPI_ERR_INFO_NOKEY, "there is no such key"),
+        None => error(c::MPI_ERR_INFO_NOKEY, "the info object has no such key"),
     }
 }
 
-/// The value of the key that the second argument names; its handle must be one.
+/// Looks up the key in the second argument in the info object in the first.
 fn value(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<Option<Vec<u8>>> {
     let hints = object(cx, args)?;
     let key = key(cx, args.ptr(1))?;
@@ -167,11 +164,11 @@ fn object(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<InfoHints> {
     }
 }
 
-/// `valuelen` does not count the NUL, which is written behind it.
+/// `valuelen` excludes the terminating NUL, which is also written.
 fn get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let value = value(cx, args)?;
     let Ok(room) = usize::try_from(args.int(2)) else {
-        return error(c::MPI_ERR_ARG, "the length of a value is negative");
+        return error(c::MPI_ERR_ARG, "`valuelen` is negative");
     };
     if let Some(value) = &value {
         cx.memory().write_string(args.ptr(3), value, room + 1)?;
@@ -179,11 +176,11 @@ fn get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     cx.memory().write_i32(args.ptr(4), i32::from(value.is_some()))
 }
 
-/// `*buflen` counts the NUL; 0 asks for the length only.
+/// `*buflen` includes the terminating NUL. If it is 0, only the required length is returned.
 fn get_string(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let value = value(cx, args)?;
     let Ok(room) = usize::try_from(cx.memory().read_i32(args.ptr(2))?) else {
-        return error(c::MPI_ERR_ARG, "the length of a buffer is negative");
+        return error(c::MPI_ERR_ARG, "`buflen` is negative");
     };
     if let Some(value) = &value {
         if room > 0 {
@@ -217,6 +214,6 @@ fn get_nthkey(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
             let room = c::MPI_MAX_INFO_KEY.cast_unsigned() as usize;
             cx.memory().write_string(args.ptr(2), key, room)
         }
-        None => error(c::MPI_ERR_ARG, format!("there is no key {}", args.int(1))),
+        None => error(c::MPI_ERR_ARG, format!("invalid key index {}", args.int(1))),
     }
 }

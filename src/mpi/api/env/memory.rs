@@ -1,4 +1,4 @@
-//! Memory that MPI allocates: the program's own.
+//! `MPI_Alloc_mem` and `MPI_Free_mem`, which use the program's own allocator.
 
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
@@ -7,18 +7,17 @@ use crate::mpi::error::{Result, error};
 
 use super::info::InfoHints;
 
-/// The calls.
 pub const TABLE: HandlerTable = &[("MPI_Alloc_mem", waits!(alloc)), ("MPI_Free_mem", waits!(free))];
 
-/// What every allocation of a program is aligned to.
+/// The alignment that the program's `malloc` guarantees.
 const ALIGNED: u32 = 16;
-/// Most that a hint may ask for.
+/// The largest alignment that a hint may request.
 const MOST_ALIGNED: u32 = 1 << 20;
 
 async fn alloc(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let none = |size: i64| error(c::MPI_ERR_NO_MEM, format!("there is no room for {size} bytes"));
+    let none = |size: i64| error(c::MPI_ERR_NO_MEM, format!("failed to allocate {size} bytes"));
     if args.int(0) < 0 {
-        return error(c::MPI_ERR_ARG, "a size is negative");
+        return error(c::MPI_ERR_ARG, "`size` is negative");
     }
     let align = alignment(&super::info::hints(cx, args.i32(1))?);
     let more = if align > ALIGNED { align } else { 0 };
@@ -32,7 +31,7 @@ async fn alloc(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     cx.memory().write_i32(args.ptr(2), given.cast_signed())
 }
 
-/// What the hint asks for; a strange one is ignored.
+/// Returns the alignment that the hints request. An invalid value is ignored.
 fn alignment(hints: &InfoHints) -> u32 {
     let hint = hints.get(&b"mpi_minimum_memory_alignment"[..]);
     let number = hint.and_then(|hint| std::str::from_utf8(hint).ok()?.trim().parse::<u32>().ok());

@@ -1,4 +1,5 @@
-//! Environment: the beginning and end of MPI, errors and what handles them, hints, sessions, names.
+//! The MPI environment: initialisation and finalisation, error handling, fault tolerance, info
+//! objects, sessions, memory allocation and version queries.
 
 pub mod classes;
 mod errors;
@@ -15,7 +16,6 @@ pub use start::may_call;
 
 use crate::mpi::dispatch::HandlerTable;
 
-/// The calls.
 pub const TABLES: &[HandlerTable] = &[
     errors::TABLE,
     failures::TABLE,
@@ -27,23 +27,20 @@ pub const TABLES: &[HandlerTable] = &[
     start::TABLE,
 ];
 
-/// What this section keeps of a rank.
+/// A rank's state for the functions of this section.
 #[derive(Debug, Default)]
 pub struct EnvironmentCalls {
-    /// Error classes and codes that the program added.
+    /// User-defined error classes and codes.
     pub classes: classes::ErrorClasses,
-    /// Error handlers that it made.
     pub handlers: Errhandlers,
-    /// Hints.
     pub infos: info::InfoObjects,
-    /// Sessions.
     pub sessions: session::MpiSessions,
-    /// Where memory really begins that was asked for with an alignment.
+    /// Maps each aligned address from `MPI_Alloc_mem` to the start of its allocation.
     pub aligned: std::collections::BTreeMap<u32, u32>,
-    /// The level of threads that was agreed on.
+    /// The provided level of thread support.
     pub threads: i32,
     /// The thread that called `MPI_Init`, in a program with threads.
     pub main_thread: Option<u32>,
-    /// Failed ranks that were acknowledged, by the communicator's context.
+    /// The failed world ranks that the program has acknowledged, by communicator context.
     pub acknowledged: std::collections::BTreeMap<u64, Vec<u32>>,
 }

@@ -1,4 +1,4 @@
-//! Versions and names.
+//! Queries of versions, the ABI and the processor name.
 
 use crate::mpi::api::env::info;
 use crate::mpi::constants as c;
@@ -6,7 +6,6 @@ use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::dispatch::{HandlerTable, MpiHandler};
 use crate::mpi::error::{Result, error};
 
-/// The calls.
 pub const TABLE: HandlerTable = &[
     ("MPI_Get_version", MpiHandler::Now(version)),
     ("MPI_Get_library_version", MpiHandler::Now(library_version)),
@@ -36,7 +35,7 @@ fn processor_name(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
     cx.write_text(args.ptr(0), args.ptr(1), name.as_bytes(), c::MPI_MAX_PROCESSOR_NAME)
 }
 
-/// Functions are not bound to hardware: there is nothing to tell.
+/// Ranks are not bound to hardware resources, so the info object is empty.
 fn hw_resource_info(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let handle = info::insert(cx.rank(), info::InfoHints::new())?;
     cx.memory().write_i32(args.ptr(0), handle)
@@ -63,10 +62,10 @@ fn fortran_booleans(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()
 }
 
 fn no_fortran() -> Result<()> {
-    error(c::MPI_ERR_ABI, "there is no Fortran here")
+    error(c::MPI_ERR_ABI, "Fortran is not supported")
 }
 
-/// Jobs are not spawned by others.
+/// A job is never spawned by another job.
 fn parent(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     cx.memory().write_i32(args.ptr(0), c::MPI_COMM_NULL)
 }

@@ -11,7 +11,6 @@ use crate::mpi::error::{Result, error};
 use crate::mpi::group::ProcessGroup;
 use crate::mpi::handles::HandleTable;
 
-/// The calls.
 pub const TABLE: HandlerTable = &[
     ("MPI_Session_init", MpiHandler::Now(init)),
     ("MPI_Session_finalize", MpiHandler::Now(finalize)),
@@ -21,18 +20,15 @@ pub const TABLE: HandlerTable = &[
     ("MPI_Session_get_pset_info", MpiHandler::Now(pset_info)),
 ];
 
-/// The process sets that there are.
 const SETS: [&str; 2] = ["mpi://WORLD", "mpi://SELF"];
 
-/// A session.
 #[derive(Debug)]
 pub struct MpiSession {
-    /// What happens on an error.
     pub errhandler: Errhandler,
     hints: info::InfoHints,
 }
 
-/// Those of a rank.
+/// The open sessions of a rank.
 #[derive(Debug)]
 pub struct MpiSessions(HandleTable<MpiSession>);
 
@@ -43,43 +39,39 @@ impl Default for MpiSessions {
 }
 
 impl MpiSessions {
-    /// Whether there are any.
     pub fn any(&self) -> bool {
         self.0.iter().next().is_some()
     }
 
-    /// Whether this is one.
     pub fn has(&self, handle: i32) -> bool {
         self.0.get(handle).is_some()
     }
 
-    /// The only one, or the first of several.
     pub fn only(&self) -> Option<i32> {
         self.0.iter().next().map(|(handle, _)| handle)
     }
 
-    /// What happens on an error of one.
+    /// Returns the error handler of a session, or the fatal handler if the handle is invalid.
     pub fn errhandler(&self, handle: i32) -> Errhandler {
         self.0.get(handle).map_or(Errhandler::Fatal, |session| session.errhandler)
     }
 
-    /// One.
     pub fn get(&mut self, handle: i32) -> Result<&mut MpiSession> {
         match self.0.get_mut(handle) {
             Some(session) => Ok(session),
-            None => error(c::MPI_ERR_SESSION, format!("{handle:#x} is no session")),
+            None => error(c::MPI_ERR_SESSION, format!("invalid session {handle:#x}")),
         }
     }
 }
 
-/// The group of a process set, by its name.
+/// Returns the group of the process set with this name.
 pub fn group_of(cx: &mut CallContext<'_>, session: i32, name: &[u8]) -> Result<ProcessGroup> {
     cx.rank().env.sessions.get(session)?;
     let (rank, size) = (cx.rank().endpoint.rank(), cx.rank().endpoint.size());
     match SETS.iter().position(|set| set.as_bytes().eq_ignore_ascii_case(name)) {
         Some(0) => Ok(ProcessGroup::of_session((0..size).collect(), session)),
         Some(_) => Ok(ProcessGroup::of_session(vec![rank], session)),
-        None => error(c::MPI_ERR_ARG, "there is no process set of this name"),
+        None => error(c::MPI_ERR_ARG, "unknown process set name"),
     }
 }
 
@@ -88,7 +80,7 @@ fn init(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let errhandler = super::handlers::of(cx.rank(), args.i32(1), HandleKind::Session)?;
     match cx.rank().env.sessions.0.insert(MpiSession { errhandler, hints }) {
         Some(handle) => cx.memory().write_i32(args.ptr(2), handle),
-        None => error(c::MPI_ERR_NO_MEM, "there are too many sessions"),
+        None => error(c::MPI_ERR_NO_MEM, "too many sessions"),
     }
 }
 
@@ -114,12 +106,12 @@ fn num_psets(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     cx.memory().write_i32(args.ptr(2), count)
 }
 
-/// `*pset_len` counts the NUL; 0 asks for the length only.
+/// `*pset_len` includes the terminating NUL. If it is 0, only the required length is returned.
 fn nth_pset(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     cx.rank().env.sessions.get(args.i32(0))?;
     let name = usize::try_from(args.int(2)).ok().and_then(|n| SETS.get(n));
     let Some(name) = name else {
-        return error(c::MPI_ERR_ARG, format!("there is no process set {}", args.int(2)));
+        return error(c::MPI_ERR_ARG, format!("invalid process set index {}", args.int(2)));
     };
     let room = usize::try_from(cx.memory().read_i32(args.ptr(3))?).unwrap_or(0);
     if room > 0 {
@@ -131,7 +123,7 @@ fn nth_pset(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 fn pset_info(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let most = c::MPI_MAX_PSET_NAME_LEN.cast_unsigned() as usize;
     let Some(name) = cx.memory().read_string(args.ptr(1), most)? else {
-        return error(c::MPI_ERR_ARG, "the name of a process set is too long");
+        return error(c::MPI_ERR_ARG, "the process set name is too long");
     };
     let size = group_of(cx, args.i32(0), &name)?.size().to_string();
     let hints = [(b"mpi_size".to_vec(), size.into_bytes())].into();

@@ -1,4 +1,4 @@
-//! `MPI_Init`, `MPI_Finalize` and what may be called outside of them; `MPI_Abort`; time.
+//! Initialisation, finalisation, `MPI_Abort` and timers.
 
 use std::sync::OnceLock;
 use std::time::Instant;
@@ -11,7 +11,6 @@ use crate::mpi::dispatch::{HandlerTable, MpiHandler, waits};
 use crate::mpi::error::{Result, error};
 use crate::mpi::rank::InitPhase;
 
-/// The calls.
 pub const TABLE: HandlerTable = &[
     ("MPI_Init", MpiHandler::Now(init)),
     ("MPI_Init_thread", MpiHandler::Now(init_thread)),
@@ -26,7 +25,7 @@ pub const TABLE: HandlerTable = &[
     ("MPI_Pcontrol", MpiHandler::Now(|_, _| Ok(()))),
 ];
 
-/// What may be called at any time (the standard, 11.4.1), by the beginning of its name.
+/// Name prefixes of the functions that may be called at any time (section 11.4.1 of the standard).
 const ALWAYS: &[&str] = &[
     "MPI_Abi_",
     "MPI_Add_error_",
@@ -44,7 +43,7 @@ const ALWAYS: &[&str] = &[
     "MPI_Wtime",
 ];
 
-/// Whether a function may be called where the program is.
+/// Fails if the function requires MPI to be initialised and it is not.
 pub fn may_call(cx: &mut CallContext<'_>, function: &AbiFunction) -> Result<()> {
     let rank = cx.rank();
     let ready = rank.phase == InitPhase::Active || rank.env.sessions.any();
@@ -70,7 +69,8 @@ fn init(cx: &mut CallContext<'_>, _args: &CallArguments) -> Result<()> {
     begin(cx, c::MPI_THREAD_SINGLE)
 }
 
-/// A program with threads is given what it asks for; one without, `MPI_THREAD_FUNNELED` at most.
+/// A program with threads gets the level that it requests. Any other gets at most
+/// `MPI_THREAD_FUNNELED`.
 fn init_thread(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let required = args.i32(2);
     let known = [
@@ -80,14 +80,13 @@ fn init_thread(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
         c::MPI_THREAD_MULTIPLE,
     ];
     if !known.contains(&required) {
-        return error(c::MPI_ERR_ARG, format!("{required} is no level of threads"));
+        return error(c::MPI_ERR_ARG, format!("invalid thread support level {required}"));
     }
     let provided = required.min(most_threads(cx));
     cx.memory().write_i32(args.ptr(3), provided)?;
     begin(cx, provided)
 }
 
-/// The highest level of threads that a program can be given.
 fn most_threads(cx: &CallContext<'_>) -> i32 {
     if cx.thread().is_some() { c::MPI_THREAD_MULTIPLE } else { c::MPI_THREAD_FUNNELED }
 }
@@ -102,8 +101,10 @@ fn begin(cx: &mut CallContext<'_>, threads: i32) -> Result<()> {
             cx.state().host.rank_news(RankNews::Begun);
             Ok(())
         }
-        InitPhase::Active => error(c::MPI_ERR_OTHER, "MPI was initialised before"),
-        InitPhase::Finalized => error(c::MPI_ERR_OTHER, "MPI cannot be initialised again"),
+        InitPhase::Active => error(c::MPI_ERR_OTHER, "MPI is already initialised"),
+        InitPhase::Finalized => {
+            error(c::MPI_ERR_OTHER, "MPI cannot be initialised again after MPI_Finalize")
+        }
     }
 }
 
@@ -117,7 +118,7 @@ async fn finalize(cx: &mut CallContext<'_>, _args: &CallArguments) -> Result<()>
     crate::mpi::api::p2p::drain(cx).await;
     let rank = cx.rank();
     if rank.phase != InitPhase::Active {
-        return error(c::MPI_ERR_OTHER, "MPI was not initialised");
+        return error(c::MPI_ERR_OTHER, "MPI is not initialised");
     }
     rank.phase = InitPhase::Finalized;
     cx.state().host.rank_news(RankNews::Finalized);
@@ -139,7 +140,8 @@ fn is_thread_main(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
     cx.memory().write_i32(args.ptr(0), is_main.into())
 }
 
-/// Ends the whole job, whatever the communicator: the standard asks for its processes at least.
+/// Aborts the whole job, whatever the communicator. The standard allows aborting more than the
+/// communicator's processes.
 fn abort(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let code = args.i32(1);
     let rank = cx.rank().endpoint.rank();

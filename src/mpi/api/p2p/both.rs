@@ -1,4 +1,4 @@
-//! A send and a receive in one call.
+//! `MPI_Sendrecv` and its variants.
 
 use bytes::Bytes;
 
@@ -14,19 +14,20 @@ use super::check::{
 use super::entry::both;
 use super::status::write_status;
 
-/// Longest message that is exchanged in place, in bytes: it is copied aside.
+/// The largest message, in bytes, that may be copied to host memory for an in-place exchange or a
+/// buffered send.
 const MAX_ASIDE: u64 = 1 << 30;
 
-/// `MPI_Sendrecv`: the send
+/// The send arguments of `MPI_Sendrecv`.
 const TO: ArgumentPositions =
     ArgumentPositions { buffer: 0, count: 1, datatype: 2, peer: 3, tag: 4, comm: 10 };
-/// and the receive
+/// The receive arguments of `MPI_Sendrecv`.
 const FROM: ArgumentPositions =
     ArgumentPositions { buffer: 5, count: 6, datatype: 7, peer: 8, tag: 9, comm: 10 };
-/// `MPI_Sendrecv_replace`: the send
+/// The send arguments of `MPI_Sendrecv_replace`.
 const OLD: ArgumentPositions =
     ArgumentPositions { buffer: 0, count: 1, datatype: 2, peer: 3, tag: 4, comm: 7 };
-/// and the receive
+/// The receive arguments of `MPI_Sendrecv_replace`.
 const NEW: ArgumentPositions = ArgumentPositions { peer: 5, tag: 6, ..OLD };
 
 fn messages(
@@ -60,15 +61,17 @@ fn begin(
     Ok((send, receive))
 }
 
-/// The bytes of a message whose buffer will be written to before they are sent.
+/// Packs a message into host memory, because its buffer may be overwritten before it is sent.
 pub fn aside(message: &CheckedSend) -> Result<Bytes> {
     let span = &message.span;
     let len = span.bytes();
     let len = match usize::try_from(len) {
         Ok(bytes) if len <= MAX_ASIDE => bytes,
-        _ => return error(c::MPI_ERR_COUNT, format!("{len} bytes are too many to be kept aside")),
+        _ => {
+            return error(c::MPI_ERR_COUNT, format!("{len} bytes are too many to buffer"));
+        }
     };
-    // The host keeps no more than the program could.
+    // The host must not allocate more than the size of the guest's memory.
     span.memory.read_vec(len as u64, 0)?;
     let mut bytes = vec![0; len];
     span.datatype.pack(&span.memory, span.at, span.count, 0, &mut bytes)?;

@@ -1,7 +1,9 @@
-//! Buffered sends. A buffer that the program attaches says how much may be on its way; the bytes
-//! themselves are kept by the host. A message takes its bytes and `MPI_BSEND_OVERHEAD` of its
-//! buffer until the receiver's side has taken it in, as it does short ones before they are
-//! received: a detach need not wait for their receives.
+//! Buffered sends. The host stores the message data; the buffer that the program attaches only
+//! limits how much may be pending.
+//!
+//! A message counts against its buffer with its size plus `MPI_BSEND_OVERHEAD`, until the receiving
+//! side has accepted it. Small messages are accepted eagerly, so a detach need not wait for their
+//! receives.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,25 +19,23 @@ use super::RequestEntry;
 use super::both::aside;
 use super::check::{CheckedSend, out};
 
-/// Most buffers that a rank may have attached.
+/// The maximum number of buffers that a rank may have attached.
 const MAX_BUFFERS: usize = 4096;
-/// Most bytes on their way out of a buffer that is ours.
+/// The capacity in bytes of `MPI_BUFFER_AUTOMATIC`.
 const MAX_AUTOMATIC: u64 = 256 << 20;
-/// What a message takes beside its bytes.
+/// The bytes that each message uses in addition to its data.
 const OVERHEAD: u64 = c::MPI_BSEND_OVERHEAD as u64;
 
-/// Whose buffer it is.
+/// The object to which a buffer is attached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BufferOwner {
-    /// The process's.
     Process,
-    /// A communicator's, by its context.
+    /// A communicator, identified by its context.
     Comm(u64),
-    /// A session's, by its handle.
+    /// A session, identified by its handle.
     Session(i32),
 }
 
-/// Buffers that are attached.
 #[derive(Debug, Default)]
 pub struct AttachedBuffers {
     by_owner: BTreeMap<BufferOwner, AttachedBuffer>,
@@ -45,7 +45,7 @@ pub struct AttachedBuffers {
 struct AttachedBuffer {
     at: u32,
     size: u64,
-    /// What is on its way, and what that takes.
+    /// Pending messages, with the number of bytes that each uses.
     messages: Vec<(u64, Arc<RankRequest>)>,
 }
 
@@ -54,7 +54,7 @@ impl AttachedBuffer {
         self.at.cast_signed() == c::MPI_BUFFER_AUTOMATIC
     }
 
-    /// Bytes that are free.
+    /// Removes completed messages, and returns the remaining capacity.
     fn room(&mut self) -> u64 {
         self.messages.retain(|(_, request)| !request.is_done());
         let used: u64 = self.messages.iter().map(|(bytes, _)| bytes).sum();
@@ -74,8 +74,8 @@ impl AttachedBuffer {
 }
 
 impl AttachedBuffers {
-    /// The one that a message of a communicator goes to: its own, else that of the session that it
-    /// comes from, else the process's.
+    /// Selects the buffer for a send: that of the communicator, or else of its session, or else of
+    /// the process.
     fn of(&mut self, comm: &Communicator) -> Option<&mut AttachedBuffer> {
         let mut owners = [
             BufferOwner::Comm(comm.context),
@@ -89,20 +89,21 @@ impl AttachedBuffers {
 
     fn attach(&mut self, owner: BufferOwner, at: u32, size: u64) -> Result<()> {
         if self.by_owner.contains_key(&owner) {
-            return error(c::MPI_ERR_BUFFER, "a buffer is attached already: detach it first");
+            return error(c::MPI_ERR_BUFFER, "a buffer is already attached; detach it first");
         }
         if self.by_owner.len() >= MAX_BUFFERS {
-            return error(c::MPI_ERR_BUFFER, format!("there are {MAX_BUFFERS} buffers already"));
+            let why = format!("too many attached buffers (the maximum is {MAX_BUFFERS})");
+            return error(c::MPI_ERR_BUFFER, why);
         }
         let automatic = at.cast_signed() == c::MPI_BUFFER_AUTOMATIC;
         if !automatic && self.by_owner.values().any(|other| other.overlaps(at, size)) {
-            return error(c::MPI_ERR_BUFFER, "the buffer overlaps one that is attached");
+            return error(c::MPI_ERR_BUFFER, "the buffer overlaps another attached buffer");
         }
         self.by_owner.insert(owner, AttachedBuffer { at, size, messages: Vec::new() });
         Ok(())
     }
 
-    /// Forgets a buffer; what is on its way out of it.
+    /// Removes a buffer, and returns its pending messages.
     pub fn release(&mut self, owner: BufferOwner) -> Vec<Arc<RankRequest>> {
         self.by_owner.remove(&owner).map_or_else(Vec::new, |mut buffer| buffer.under_way())
     }
@@ -113,16 +114,17 @@ impl AttachedBuffers {
     }
 }
 
-/// Sends a message from a buffer; complete at once.
+/// Starts a buffered send. The returned request is already complete.
 pub fn begin(cx: &mut CallContext<'_>, message: CheckedSend) -> Result<Arc<RankRequest>> {
     let Some(to) = message.to else { return Ok(RankRequest::completed(RequestStatus::EMPTY)) };
     let takes = message.span.bytes().saturating_add(OVERHEAD);
     let Some(buffer) = cx.rank().p2p.buffers.of(&message.comm) else {
-        return error(c::MPI_ERR_BUFFER, "a buffered send needs a buffer: attach one");
+        return error(c::MPI_ERR_BUFFER, "no buffer is attached; call MPI_Buffer_attach first");
     };
     let room = buffer.room();
     if takes > room {
-        let why = format!("the message takes {takes} bytes of the buffer, {room} are free");
+        let why =
+            format!("the message needs {takes} bytes, but the attached buffer has {room} free");
         return error(c::MPI_ERR_BUFFER, why);
     }
     let payload = SendPayload::Host(aside(&message)?);
@@ -133,8 +135,9 @@ pub fn begin(cx: &mut CallContext<'_>, message: CheckedSend) -> Result<Arc<RankR
     Ok(RankRequest::completed(RequestStatus::EMPTY))
 }
 
-/// Waits until all that was sent and has no request any more has left: buffered messages and sends
-/// whose requests were freed. What `MPI_Finalize` does first.
+/// Waits for all sends that the program can no longer wait for itself: buffered sends, sends whose
+/// requests were freed, and sends that completed locally but have not left the node. `MPI_Finalize`
+/// calls it.
 pub async fn drain(cx: &mut CallContext<'_>) {
     let kept = cx.rank().endpoint.kept();
     let p2p = &mut cx.rank().p2p;
@@ -152,7 +155,7 @@ async fn wait(cx: &mut CallContext<'_>, open: Vec<Arc<RankRequest>>) {
     }
 }
 
-/// Whose buffer a call is about, and where its further arguments begin.
+/// Returns the owner of the buffer that a call refers to, and the index of the next argument.
 fn owner(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<(BufferOwner, usize)> {
     if args.name.starts_with("MPI_Comm_") {
         let comm = cx.rank().comm(args.i32(0))?;
@@ -165,25 +168,25 @@ fn owner(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<(BufferOwner,
     Ok((BufferOwner::Process, 0))
 }
 
-/// `MPI_Buffer_attach` and its like.
+/// `MPI_Buffer_attach` and its communicator and session variants.
 pub fn attach(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let (owner, first) = owner(cx, args)?;
     let (at, size) = (args.ptr(first), args.int(first + 1));
     let Ok(size) = u64::try_from(size) else {
-        return error(c::MPI_ERR_ARG, format!("{size} is no size of a buffer"));
+        return error(c::MPI_ERR_ARG, format!("invalid buffer size {size}"));
     };
     if at.cast_signed() != c::MPI_BUFFER_AUTOMATIC {
         if at == 0 && size > 0 {
             return error(c::MPI_ERR_BUFFER, "the buffer is a null pointer");
         }
-        // It has to be there, though the host keeps the bytes: it bounds them.
+        // The buffer must lie in guest memory, which bounds how much the host stores for it.
         let end = u64::from(at).saturating_add(size);
         cx.memory().read_vec(end, 0)?;
     }
     cx.rank().p2p.buffers.attach(owner, at, size)
 }
 
-/// `MPI_Buffer_detach` and its like.
+/// `MPI_Buffer_detach` and its communicator and session variants.
 pub async fn detach(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let (owner, first) = owner(cx, args)?;
     out(args.ptr(first), "buffer_addr")?;
@@ -192,7 +195,7 @@ pub async fn detach(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()
     wait(cx, open).await;
     let Some(buffer) = cx.rank().p2p.buffers.by_owner.remove(&owner) else { return Ok(()) };
     cx.memory().write_i32(args.ptr(first), buffer.at.cast_signed())?;
-    // The size that came with `MPI_BUFFER_AUTOMATIC` meant nothing.
+    // The size that was passed with `MPI_BUFFER_AUTOMATIC` is ignored.
     let size = if buffer.is_automatic() { 0 } else { buffer.size };
     let size = i64::try_from(size).unwrap_or(i64::MAX);
     match args.large {
@@ -204,7 +207,7 @@ pub async fn detach(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()
     }
 }
 
-/// `MPI_Buffer_flush` and its like.
+/// `MPI_Buffer_flush` and its communicator and session variants.
 pub async fn flush(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let (owner, _) = owner(cx, args)?;
     let open = cx.rank().p2p.buffers.get(owner)?.under_way();
@@ -212,7 +215,7 @@ pub async fn flush(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()>
     Ok(())
 }
 
-/// `MPI_Buffer_iflush` and its like.
+/// `MPI_Buffer_iflush` and its communicator and session variants.
 pub fn flush_later(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let (owner, first) = owner(cx, args)?;
     out(args.ptr(first), "request")?;

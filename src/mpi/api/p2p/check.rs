@@ -1,5 +1,5 @@
-//! The arguments of sends and receives, checked in this order: communicator, count, type, rank,
-//! tag, buffer; each wrong one gives its class of error.
+//! Validates the arguments of sends and receives in this order: communicator, count, datatype,
+//! rank, tag, buffer. The first invalid argument determines the error class.
 
 use std::sync::Arc;
 
@@ -15,12 +15,12 @@ use crate::mpi::error::{Result, error};
 
 use super::{TAG_UB, status};
 
-/// Handles of predefined objects are less.
+/// The handles of predefined objects are below this value.
 const FIRST_MADE: i32 = 0x1000;
-/// Longest message, in bytes: a memory has no more.
+/// The maximum size of a message in bytes, which is that of a 32-bit memory.
 const MAX_MESSAGE: u64 = 1 << 32;
 
-/// Which arguments are what.
+/// The index of each argument in a function's signature.
 #[derive(Debug, Clone, Copy)]
 pub struct ArgumentPositions {
     pub buffer: usize,
@@ -31,11 +31,11 @@ pub struct ArgumentPositions {
     pub comm: usize,
 }
 
-/// Of most calls.
+/// The positions in `MPI_Send`, `MPI_Recv` and most of their variants.
 pub const USUAL: ArgumentPositions =
     ArgumentPositions { buffer: 0, count: 1, datatype: 2, peer: 3, tag: 4, comm: 5 };
 
-/// A message to send; to nobody, if `to` is `None`.
+/// A validated send. The destination is a world rank, or `None` for `MPI_PROC_NULL`.
 #[derive(Debug, Clone)]
 pub struct CheckedSend {
     pub comm: Arc<Communicator>,
@@ -44,7 +44,7 @@ pub struct CheckedSend {
     pub span: MemorySpan,
 }
 
-/// A message to receive; from nobody, if `pattern` is `None`.
+/// A validated receive. `pattern` is `None` if the source is `MPI_PROC_NULL`.
 #[derive(Debug, Clone)]
 pub struct CheckedReceive {
     pub comm: Arc<Communicator>,
@@ -52,7 +52,6 @@ pub struct CheckedReceive {
     pub span: MemorySpan,
 }
 
-/// An address where a result goes.
 pub fn out(at: u32, name: &str) -> Result<()> {
     match at {
         0 => error(c::MPI_ERR_ARG, format!("`{name}` is a null pointer")),
@@ -60,7 +59,6 @@ pub fn out(at: u32, name: &str) -> Result<()> {
     }
 }
 
-/// The arguments of a send.
 pub fn outgoing(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
@@ -71,14 +69,13 @@ pub fn outgoing(
     let to = destination(&comm, args.i32(at.peer))?;
     let tag = args.i32(at.tag);
     if !(0..=TAG_UB).contains(&tag) {
-        return error(c::MPI_ERR_TAG, format!("{tag} is no tag of a message"));
+        return error(c::MPI_ERR_TAG, format!("invalid tag {tag}"));
     }
     buffer(&span, args.i32(at.datatype), true)?;
     let envelope = Envelope { context: comm.context, source: comm.rank, tag };
     Ok(CheckedSend { comm, to, envelope, span })
 }
 
-/// The arguments of a receive.
 pub fn incoming(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
@@ -91,21 +88,21 @@ pub fn incoming(
     Ok(CheckedReceive { comm, pattern, span })
 }
 
-/// What a receive or probe of these takes; `None` if that is from nobody.
+/// Builds the match pattern of a receive or probe. Returns `None` if the source is `MPI_PROC_NULL`.
 pub fn pattern(comm: &Communicator, source: i32, tag: i32) -> Result<Option<MatchPattern>> {
     let from = match source {
         c::MPI_ANY_SOURCE => Some(None),
         _ => destination(comm, source)?.map(Some),
     };
     if tag != c::MPI_ANY_TAG && !(0..=TAG_UB).contains(&tag) {
-        return error(c::MPI_ERR_TAG, format!("{tag} is no tag of a message"));
+        return error(c::MPI_ERR_TAG, format!("invalid tag {tag}"));
     }
     let tag = Some(tag).filter(|tag| *tag != c::MPI_ANY_TAG);
     let source = u32::try_from(source).ok();
     Ok(from.map(|world_source| MatchPattern { context: comm.context, source, world_source, tag }))
 }
 
-/// The rank in the world of one in a communicator; `None` if it is nobody.
+/// Translates a rank of a communicator to a world rank. Returns `None` for `MPI_PROC_NULL`.
 pub fn destination(comm: &Communicator, rank: i32) -> Result<Option<u32>> {
     if rank == c::MPI_PROC_NULL {
         return Ok(None);
@@ -114,12 +111,12 @@ pub fn destination(comm: &Communicator, rank: i32) -> Result<Option<u32>> {
         Some(world) => Ok(Some(world)),
         None => {
             let last = comm.peers().size().saturating_sub(1);
-            error(c::MPI_ERR_RANK, format!("{rank} is no rank of the communicator (0 to {last})"))
+            error(c::MPI_ERR_RANK, format!("invalid rank {rank} (valid ranks are 0 to {last})"))
         }
     }
 }
 
-/// The elements that a call names, without a look at where they are.
+/// Parses the buffer, count and datatype arguments, without validating the address.
 pub fn elements(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
@@ -127,27 +124,27 @@ pub fn elements(
 ) -> Result<MemorySpan> {
     let count = args.int(at.count);
     let Ok(count) = u64::try_from(count) else {
-        return error(c::MPI_ERR_COUNT, format!("{count} is no count"));
+        return error(c::MPI_ERR_COUNT, format!("invalid count {count}"));
     };
     let datatype = types::of(cx, args.i32(at.datatype))?;
     let (memory, at) = (cx.memory().clone(), u64::from(args.ptr(at.buffer)));
     Ok(MemorySpan { memory, at, count, datatype })
 }
 
-/// Whether elements may be where a call says: elements of a predefined type are not at an address
-/// that means something else, and those that are sent are in the memory. Others are checked when
-/// they are copied.
+/// Validates the address of a buffer. With a predefined datatype, it must not be a sentinel value
+/// such as `MPI_BOTTOM`, and a send buffer must lie in guest memory. All other buffers are checked
+/// when they are copied.
 pub fn buffer(span: &MemorySpan, datatype: i32, sent: bool) -> Result<()> {
     let bytes = span.bytes();
     if bytes == 0 {
         return Ok(());
     }
     if sent && bytes > MAX_MESSAGE {
-        return error(c::MPI_ERR_COUNT, format!("a message of {bytes} bytes is too long"));
+        return error(c::MPI_ERR_COUNT, format!("a message of {bytes} bytes is too large"));
     }
     let predefined = datatype < FIRST_MADE;
     if predefined && span.at <= u64::from(c::MPI_BUFFER_AUTOMATIC.cast_unsigned()) {
-        return error(c::MPI_ERR_BUFFER, format!("{:#x} is no address of a message", span.at));
+        return error(c::MPI_ERR_BUFFER, format!("invalid buffer address {:#x}", span.at));
     }
     match predefined && sent {
         true => span.memory.read_vec(span.at + bytes, 0).map(drop),
@@ -156,7 +153,6 @@ pub fn buffer(span: &MemorySpan, datatype: i32, sent: bool) -> Result<()> {
 }
 
 impl CheckedSend {
-    /// Begins to send it.
     pub fn begin(self, cx: &mut CallContext<'_>, mode: SendCompletion) -> Arc<RankRequest> {
         match self.to {
             Some(to) => {
@@ -168,7 +164,7 @@ impl CheckedSend {
 }
 
 impl CheckedReceive {
-    /// Begins to receive it.
+    /// Posts the receive.
     pub fn begin(self, cx: &mut CallContext<'_>) -> Arc<RankRequest> {
         match self.pattern {
             Some(pattern) => cx.rank().endpoint.receive(pattern, SendTarget::Guest(self.span)),
@@ -176,7 +172,7 @@ impl CheckedReceive {
         }
     }
 
-    /// The same for a call that waits for it now.
+    /// Posts the receive of a blocking call, which may busy-poll for the message from the start.
     pub fn expect(self, cx: &mut CallContext<'_>) -> Arc<RankRequest> {
         match self.pattern {
             Some(pattern) => cx.expect(pattern, SendTarget::Guest(self.span)),
@@ -185,7 +181,7 @@ impl CheckedReceive {
     }
 }
 
-/// Whether what a blocking call waited for went well.
+/// Converts the status of a blocking operation to the result of its call.
 pub fn went_well(status: &RequestStatus) -> Result<()> {
     match status.error {
         c::MPI_SUCCESS => Ok(()),
@@ -193,13 +189,12 @@ pub fn went_well(status: &RequestStatus) -> Result<()> {
     }
 }
 
-/// A line about an error of a message.
 pub fn what_failed(class: i32) -> &'static str {
     match class {
-        c::MPI_ERR_TRUNCATE => "the message is longer than the buffer that receives it",
-        c::MPI_ERR_BUFFER => "the message's buffer is not in the memory",
+        c::MPI_ERR_TRUNCATE => "the message is larger than the receive buffer",
+        c::MPI_ERR_BUFFER => "the message buffer is outside the program's memory",
         c::MPIX_ERR_PROC_FAILED => "a process that the message depends on has failed",
-        c::MPIX_ERR_PROC_FAILED_PENDING => "a process that may send the message has failed",
+        c::MPIX_ERR_PROC_FAILED_PENDING => "a potential sender of the message has failed",
         c::MPIX_ERR_REVOKED => "the communicator was revoked",
         _ => "the message could not be delivered",
     }

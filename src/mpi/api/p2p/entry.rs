@@ -1,4 +1,4 @@
-//! What a request handle names.
+//! The requests behind `MPI_Request` handles, and their progress.
 
 use std::sync::Arc;
 use std::task::{Poll, Waker};
@@ -11,75 +11,66 @@ use crate::mpi::error::Result;
 use super::generalized::GeneralizedRequest;
 use super::partitioned::StartedParts;
 
-/// What a request handle names.
 #[derive(Debug)]
 pub enum RequestEntry {
-    /// Something that is complete once, and gone then.
+    /// A nonblocking operation, whose handle is freed when it completes.
     Once(Arc<RankRequest>),
-    /// A send and a receive under one handle.
+    /// A send and a receive with one handle, from `MPI_Isendrecv`.
     Pair {
-        /// The one, of which only its errors are of interest.
+        /// Contributes only its error to the status.
         send: Arc<RankRequest>,
-        /// The other, whose status is that of both.
         receive: Arc<RankRequest>,
     },
-    /// Something that can be started again and again.
+    /// A persistent request, which can be started repeatedly.
     Persistent {
-        /// Starts it.
         again: Arc<dyn Restartable>,
-        /// What was started last, until its completion was seen.
+        /// The request of the latest start, until a wait or test reports its completion.
         active: Option<Arc<RankRequest>>,
     },
-    /// Something that the program does itself, and says when it is done.
+    /// A request that the program itself completes.
     Generalized(Arc<GeneralizedRequest>),
 }
 
-/// What a persistent request starts.
+/// The operation of a persistent request.
 pub trait Restartable: std::fmt::Debug + Send + Sync {
-    /// Starts it once more.
     fn start(&self, cx: &mut CallContext<'_>) -> Result<Arc<RankRequest>>;
 
-    /// Its parts, if it is a partitioned message.
+    /// Returns the partitions if this is a partitioned operation.
     fn parts(&self) -> Option<&dyn StartedParts> {
         None
     }
 }
 
-/// A request as a rank holds it.
+/// An entry of a rank's request table.
 #[derive(Debug)]
 pub struct HeldRequest {
-    /// What it is.
     pub entry: RequestEntry,
-    /// Whose handler its errors go to.
+    /// The communicator whose error handler receives the request's errors.
     pub comm: Option<Arc<Communicator>>,
-    /// What it does.
     pub kind: RequestKind,
 }
 
-/// What a request does.
+/// Determines what cancelling or freeing a request does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RequestKind {
-    /// It sends; it can be cancelled, and goes on when it is freed.
+    /// Can be cancelled, and continues after its handle is freed.
     Send,
-    /// It receives; it can be cancelled.
+    /// Can be cancelled.
     Receive,
-    /// Anything else.
     Other,
 }
 
-/// What is under way of a request; `Idle` is a persistent one that was not started.
+/// The engine requests that are in flight for a handle.
 #[derive(Debug, Clone)]
 pub enum RequestProgress {
-    /// Nothing.
+    /// The handle is `MPI_REQUEST_NULL` or an inactive persistent request.
     Idle,
-    /// One thing.
     One(Arc<RankRequest>),
     /// A send and a receive.
     Two(Arc<RankRequest>, Arc<RankRequest>),
 }
 
 impl HeldRequest {
-    /// What is under way of it.
     pub fn progress(&self) -> RequestProgress {
         match &self.entry {
             RequestEntry::Once(request) => RequestProgress::One(request.clone()),
@@ -96,13 +87,11 @@ impl HeldRequest {
 }
 
 impl RequestProgress {
-    /// Whether nothing was started.
     pub fn is_idle(&self) -> bool {
         matches!(self, Self::Idle)
     }
 
-    /// Whether a wait or a test has something to say: it is complete or in doubt, or nothing was
-    /// started.
+    /// Whether a wait would return now: the request is complete, in doubt or inactive.
     pub fn is_done(&self) -> bool {
         match self {
             Self::Idle => true,
@@ -113,8 +102,8 @@ impl RequestProgress {
         }
     }
 
-    /// Whether it goes on although a wait or a test has something to say: it may wait for a process
-    /// that has failed.
+    /// Whether the request is still pending, but a potential sender has failed. A wait or test then
+    /// reports `MPIX_ERR_PROC_FAILED_PENDING`.
     pub fn is_in_doubt(&self) -> bool {
         match self {
             Self::Idle => false,
@@ -122,7 +111,8 @@ impl RequestProgress {
         }
     }
 
-    /// What came of it, once it is complete; an empty status if nothing was started.
+    /// Returns the status that a wait would report now, or `None` if it would block. An inactive
+    /// request has the empty status.
     pub fn status(&self) -> Option<RequestStatus> {
         if self.is_in_doubt() {
             return Some(RequestStatus::in_doubt());
@@ -134,13 +124,13 @@ impl RequestProgress {
         }
     }
 
-    /// Looks whether it is complete, and else has `waker` woken when it is.
+    /// Like [`is_done`](Self::is_done), but registers `waker` if the request is still pending.
     pub fn poll(&self, waker: &Waker) -> Poll<()> {
         let done = match self {
             Self::Idle => true,
             Self::One(request) => request.poll_settled(waker).is_some(),
             Self::Two(send, receive) => {
-                // Both are asked, so that each wakes.
+                // Poll both, so that both register the waker.
                 let (sent, came) = (send.poll(waker), receive.poll_settled(waker));
                 came.is_some() && (sent.is_some() || receive.is_in_doubt())
             }
@@ -148,7 +138,8 @@ impl RequestProgress {
         if done { Poll::Ready(()) } else { Poll::Pending }
     }
 
-    /// Waits until it is complete; what waits for a rank that has ended fails then.
+    /// Waits until [`is_done`](Self::is_done). A request whose peer has already terminated fails
+    /// instead of blocking forever.
     pub async fn done(&self) {
         std::future::poll_fn(|task| {
             let polled = self.poll(task.waker());
@@ -161,7 +152,7 @@ impl RequestProgress {
     }
 }
 
-/// The status of a send and a receive: that of the receive, and an error of either.
+/// Returns the status of the receive, with the error of the send if the receive has none.
 pub fn both(send: &RequestStatus, receive: RequestStatus) -> RequestStatus {
     let error = if receive.error == 0 { send.error } else { receive.error };
     RequestStatus { error, ..receive }

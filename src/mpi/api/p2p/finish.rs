@@ -1,4 +1,5 @@
-//! The end of requests that are complete: what a wait or a test of any form does with them.
+//! Request completion, which all forms of wait and test share: frees or deactivates the request,
+//! writes its status, and reports its error.
 
 use std::sync::Arc;
 
@@ -13,31 +14,29 @@ use super::entry::RequestProgress;
 use super::status::{SIZE, write_status};
 use super::{MAX_REQUESTS, RequestEntry, generalized};
 
-/// A request handle, and where the program has it.
+/// A request handle and its address in guest memory.
 #[derive(Debug, Clone, Copy)]
 pub struct RequestSlot {
     pub at: u32,
     pub handle: i32,
 }
 
-/// A request of an array, and what is under way of it.
+/// A request argument of a wait or test, with its progress.
 #[derive(Debug)]
 pub struct ArrayItem {
     pub place: RequestSlot,
     pub progress: RequestProgress,
 }
 
-/// What came of a request.
 #[derive(Debug)]
 pub struct RequestEnd {
     pub status: RequestStatus,
     comm: Option<Arc<Communicator>>,
-    /// Whether its error is a code of the program's own.
+    /// Whether the error code came from a callback of a generalized request.
     code: bool,
 }
 
 impl RequestSlot {
-    /// Reads the handle at an address.
     pub fn read(cx: &CallContext<'_>, at: u32) -> Result<Self> {
         if at == 0 {
             return error(c::MPI_ERR_REQUEST, "`request` is a null pointer");
@@ -45,14 +44,13 @@ impl RequestSlot {
         Ok(Self { at, handle: cx.memory().read_i32(at)? })
     }
 
-    /// What is under way there.
     pub fn look(self, cx: &mut CallContext<'_>) -> Result<ArrayItem> {
         let progress = progress(cx, self.handle)?;
         Ok(ArrayItem { place: self, progress })
     }
 }
 
-/// What is under way of a request; nothing of the null request.
+/// `MPI_REQUEST_NULL` counts as inactive.
 pub fn progress(cx: &mut CallContext<'_>, handle: i32) -> Result<RequestProgress> {
     match handle {
         c::MPI_REQUEST_NULL => Ok(RequestProgress::Idle),
@@ -60,11 +58,13 @@ pub fn progress(cx: &mut CallContext<'_>, handle: i32) -> Result<RequestProgress
     }
 }
 
-/// Reads an array of handles.
+/// Reads an array of request handles, or of partition numbers.
 pub fn array(cx: &mut CallContext<'_>, count: i64, at: u32) -> Result<Vec<i32>> {
     let count = match usize::try_from(count) {
         Ok(count) if count <= MAX_REQUESTS => count,
-        _ => return error(c::MPI_ERR_COUNT, format!("{count} is no count of requests")),
+        _ => {
+            return error(c::MPI_ERR_COUNT, format!("invalid array length {count}"));
+        }
     };
     if count > 0 && at == 0 {
         return error(c::MPI_ERR_ARG, "`array_of_requests` is a null pointer");
@@ -73,14 +73,14 @@ pub fn array(cx: &mut CallContext<'_>, count: i64, at: u32) -> Result<Vec<i32>> 
     Ok(handles.into_iter().map(|handle| i32::try_from(handle).unwrap_or(-1)).collect())
 }
 
-/// Reads an array of requests.
+/// Reads an array of request handles and resolves each one.
 pub fn items(cx: &mut CallContext<'_>, count: i64, at: u32) -> Result<Vec<ArrayItem>> {
     let handles = array(cx, count, at)?;
     let places = (at..).step_by(4).zip(handles);
     places.map(|(at, handle)| RequestSlot { at, handle }.look(cx)).collect()
 }
 
-/// Where a status of an array is.
+/// Returns the address of an element of a status array, or `MPI_STATUSES_IGNORE`.
 pub fn status_at(array: u32, index: usize) -> u32 {
     if array.cast_signed() == c::MPI_STATUSES_IGNORE {
         return array;
@@ -89,16 +89,17 @@ pub fn status_at(array: u32, index: usize) -> u32 {
     array.saturating_add(index.saturating_mul(SIZE))
 }
 
-/// Ends a request that is complete. One that can be started again is idle then, any other is gone
-/// and its handle null.
+/// Completes a request for which a wait has returned. A persistent request becomes inactive. Any
+/// other is freed, and its handle is set to `MPI_REQUEST_NULL`.
 pub async fn finish(cx: &mut CallContext<'_>, place: RequestSlot) -> Result<RequestEnd> {
     let p2p = &mut cx.rank().p2p;
     let held = p2p.request_mut(place.handle)?;
     let comm = held.comm.clone();
     let progress = held.progress();
-    let status = progress.status().unwrap_or(RequestStatus::EMPTY);
+    // Without a status, the request was in doubt until another thread acknowledged the failure.
+    let status = progress.status().unwrap_or_else(RequestStatus::in_doubt);
     if status.error == c::MPIX_ERR_PROC_FAILED_PENDING {
-        // It goes on, and can be waited for again.
+        // The request stays active, and the program can wait for it again.
         return Ok(RequestEnd { status, comm, code: false });
     }
     match &mut held.entry {
@@ -119,7 +120,7 @@ pub async fn finish(cx: &mut CallContext<'_>, place: RequestSlot) -> Result<Requ
     Ok(RequestEnd { status, comm, code: false })
 }
 
-/// Ends the request of a call that has one status.
+/// Completes the request of a call that returns a single status.
 pub async fn finish_one(cx: &mut CallContext<'_>, place: RequestSlot, status: u32) -> Result<()> {
     let ended = finish(cx, place).await?;
     write_status(cx.memory(), status, &ended.status, false)?;
@@ -127,17 +128,17 @@ pub async fn finish_one(cx: &mut CallContext<'_>, place: RequestSlot, status: u3
 }
 
 impl RequestEnd {
-    /// Of a request as it is, which goes on.
     pub fn seen(status: RequestStatus, comm: Option<Arc<Communicator>>, code: bool) -> Self {
         Self { status, comm, code }
     }
 
-    /// Whose handler its error goes to.
+    /// The communicator whose error handler receives the error.
     pub fn comm(self) -> Option<Arc<Communicator>> {
         self.comm
     }
 
-    /// The error, if there was one, of the call that ended it.
+    /// Converts the outcome to the result of the call, and directs an error to the request's
+    /// communicator.
     pub fn outcome(self, cx: &mut CallContext<'_>) -> Result<()> {
         if self.status.error == c::MPI_SUCCESS {
             return Ok(());
@@ -150,8 +151,8 @@ impl RequestEnd {
     }
 }
 
-/// Ends all of these that are complete and writes a status for each, in their order, also for those
-/// that are null or idle, and for those that are still under way.
+/// Completes those requests that are done. Writes a status for every request, including inactive
+/// and pending ones.
 pub async fn finish_all(
     cx: &mut CallContext<'_>,
     items: &[ArrayItem],
@@ -176,8 +177,10 @@ pub async fn finish_all(
     give_all(cx, &all, statuses, blame)
 }
 
-/// Writes statuses; with their errors if there is one that is to `blame`, which is then the error
-/// of the call. The second of each says that it is an empty one.
+/// Writes an array of statuses, each paired with whether its request was inactive.
+///
+/// `error_comm` is `Some` if a request has failed, and holds that request's communicator. The
+/// statuses then include their error fields, and the call fails with `MPI_ERR_IN_STATUS`.
 pub fn give_all(
     cx: &mut CallContext<'_>,
     all: &[(RequestStatus, bool)],
@@ -194,12 +197,12 @@ pub fn give_all(
         None => Ok(()),
         Some(comm) => {
             cx.rank().p2p.blame = comm;
-            error(c::MPI_ERR_IN_STATUS, "a request has failed: its status says how")
+            error(c::MPI_ERR_IN_STATUS, "a request has failed; see the error field of its status")
         }
     }
 }
 
-/// Ends all of these that are complete, and writes how many, which and what came of them.
+/// Completes those requests that are done, and writes their number, indices and statuses.
 pub async fn finish_some(
     cx: &mut CallContext<'_>,
     items: &[ArrayItem],
@@ -223,7 +226,7 @@ pub async fn finish_some(
     give_all(cx, &all, into.statuses, blame)
 }
 
-/// Where a call puts how many requests are complete, and which, and their statuses.
+/// The addresses of the outputs of `MPI_Waitsome` and similar calls.
 #[derive(Debug, Clone, Copy)]
 pub struct CompletionLists {
     pub count: u32,
@@ -232,7 +235,7 @@ pub struct CompletionLists {
 }
 
 impl CompletionLists {
-    /// Writes the first two.
+    /// Writes the count and the indices.
     pub fn write(&self, cx: &CallContext<'_>, indices: &[i64]) -> Result<()> {
         let count = i32::try_from(indices.len()).unwrap_or(i32::MAX);
         cx.memory().write_i32(self.count, count)?;

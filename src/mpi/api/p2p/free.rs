@@ -31,7 +31,7 @@ pub async fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
     cx.memory().write_i32(place.at, c::MPI_REQUEST_NULL)
 }
 
-/// One that is not complete keeps its handle until the program says that it is.
+/// An incomplete generalized request stays in the table until `MPI_Grequest_complete`.
 async fn free_generalized(
     cx: &mut CallContext<'_>,
     place: RequestSlot,

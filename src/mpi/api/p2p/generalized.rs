@@ -1,5 +1,5 @@
-//! Generalized requests: the program does the work and says when it is done; its functions say
-//! what came of it. They run inside the call that asks.
+//! Generalized requests. The program performs the operation and marks it as complete. Its query,
+//! free and cancel callbacks run inside the MPI call that needs them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,17 +15,17 @@ use super::RequestEntry;
 use super::check::out;
 use super::status::{SIZE, read_status, write_status};
 
-/// A request of the program's own.
+/// The callbacks are indices into the guest's function table.
 #[derive(Debug)]
 pub struct GeneralizedRequest {
     query: u32,
     free: u32,
     cancel: u32,
-    /// What its functions are given.
+    /// The `extra_state` argument of the callbacks.
     extra: u32,
-    /// Complete when the program has said so.
+    /// Completed by `MPI_Grequest_complete`.
     pub done: Arc<RankRequest>,
-    /// Whether it was freed before that.
+    /// Whether `MPI_Request_free` has been called.
     pub freed: AtomicBool,
 }
 
@@ -50,11 +50,11 @@ pub fn start(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 pub async fn complete(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let handle = args.i32(0);
     let RequestEntry::Generalized(own) = &cx.rank().p2p.request(handle)?.entry else {
-        return error(c::MPI_ERR_REQUEST, "the request is no generalized one");
+        return error(c::MPI_ERR_REQUEST, "the request is not a generalized request");
     };
     let own = own.clone();
     if own.done.is_done() {
-        return error(c::MPI_ERR_REQUEST, "the request is complete already");
+        return error(c::MPI_ERR_REQUEST, "the request is already complete");
     }
     own.done.complete(RequestStatus::EMPTY, None);
     match own.freed.load(Ordering::Relaxed) {
@@ -63,10 +63,10 @@ pub async fn complete(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<
     }
 }
 
-/// Asks the program what came of it.
+/// Calls the query callback for the request's status.
 pub async fn query(cx: &mut CallContext<'_>, own: &GeneralizedRequest) -> Result<RequestStatus> {
     let Some(at) = cx.malloc(SIZE).await? else {
-        return error(c::MPI_ERR_NO_MEM, "the program has no memory left for a status");
+        return error(c::MPI_ERR_NO_MEM, "failed to allocate program memory for a status");
     };
     write_status(cx.memory(), at, &RequestStatus::EMPTY, true)?;
     let code = call(cx, own.query, &[own.extra, at]).await?;
@@ -75,7 +75,7 @@ pub async fn query(cx: &mut CallContext<'_>, own: &GeneralizedRequest) -> Result
     Ok(RequestStatus { error: code, ..status })
 }
 
-/// Asks the program what came of it, and has it freed; it is out of the table already.
+/// Calls the query and free callbacks of a request that has been removed from the table.
 pub async fn finish(cx: &mut CallContext<'_>, own: &GeneralizedRequest) -> Result<RequestStatus> {
     let mut status = query(cx, own).await?;
     let code = call(cx, own.free, &[own.extra]).await?;
@@ -85,13 +85,13 @@ pub async fn finish(cx: &mut CallContext<'_>, own: &GeneralizedRequest) -> Resul
     Ok(status)
 }
 
-/// Has one freed that nobody waits for.
+/// Removes a request that is both complete and freed, and calls its free callback.
 pub async fn end(cx: &mut CallContext<'_>, handle: i32, own: &GeneralizedRequest) -> Result<()> {
     cx.rank().p2p.remove(handle);
     outcome(call(cx, own.free, &[own.extra]).await?)
 }
 
-/// Has it cancelled.
+/// Calls the cancel callback.
 pub async fn cancel(cx: &mut CallContext<'_>, own: &GeneralizedRequest) -> Result<()> {
     let complete = u32::from(own.done.is_done());
     outcome(call(cx, own.cancel, &[own.extra, complete]).await?)

@@ -1,4 +1,4 @@
-//! Looks at requests that leave them as they are.
+//! `MPI_Request_get_status` and its variants, which test requests without freeing them.
 
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
@@ -12,7 +12,7 @@ use super::test::{done_one, in_vain};
 use super::wait::{all_idle, first_done, lists};
 use super::{RequestEntry, generalized};
 
-/// What a request that is complete would give.
+/// Returns the outcome of a request that is done.
 async fn see(cx: &mut CallContext<'_>, item: &ArrayItem) -> Result<RequestEnd> {
     let held = cx.rank().p2p.request(item.place.handle)?;
     let comm = held.comm.clone();
@@ -21,7 +21,8 @@ async fn see(cx: &mut CallContext<'_>, item: &ArrayItem) -> Result<RequestEnd> {
         let status = generalized::query(cx, &own).await?;
         return Ok(RequestEnd::seen(status, comm, true));
     }
-    Ok(RequestEnd::seen(item.progress.status().unwrap_or(RequestStatus::EMPTY), comm, false))
+    let status = item.progress.status().unwrap_or_else(RequestStatus::in_doubt);
+    Ok(RequestEnd::seen(status, comm, false))
 }
 
 /// `MPI_Request_get_status`

@@ -1,18 +1,20 @@
-//! Point-to-point messages and requests: two chapters of the standard, "Point-to-point
-//! communication" and "Partitioned point-to-point communication".
+//! Point-to-point communication, including partitioned communication, and request handles. These
+//! files validate arguments and manage handles; the [engine](crate::mpi::engine) matches and
+//! transfers the messages.
 //!
-//! | part | what it does |
+//! | File | Responsibility |
 //! |---|---|
-//! | [`status`] | `MPI_Status` in a program's memory, and the calls about it |
-//! | [`entry`] | what a request handle names, and how it ends |
-//! | `check` | arguments of sends and receives, in the standard's order of errors |
-//! | `send`, `receive`, `both`, `persistent` | what begins a request |
-//! | `short` | short messages within a node, which need no request |
-//! | `wait`, `test`, `finish`, `free`, `look` | what ends it, or looks at it |
-//! | `probe` | messages before they are received |
-//! | `tasks` | what goes on while the program computes |
-//! | `buffer` | buffered sends and their buffers |
-//! | `generalized`, `partitioned` | requests of the program's own; messages in parts |
+//! | `table` | The handlers, by function name |
+//! | [`status`] | The layout of `MPI_Status`, and its accessors |
+//! | [`entry`] | The request behind a handle, and its progress |
+//! | `check` | Validates the arguments of sends and receives |
+//! | `send`, `receive`, `both`, `persistent` | Start requests |
+//! | `short` | The fast path for small messages within a node |
+//! | `wait`, `test`, `finish`, `free`, `look` | Complete, free, cancel and query requests |
+//! | `probe` | Probes and matched receives |
+//! | `tasks` | Background tasks that advance requests |
+//! | `buffer` | Buffered sends |
+//! | `generalized`, `partitioned` | Generalized requests; partitioned communication |
 
 mod both;
 mod buffer;
@@ -44,33 +46,32 @@ pub use table::TABLE;
 use super::super::comm::Communicator;
 use super::super::constants as c;
 use super::super::engine::RankRequest;
-use super::super::error::{MpiError, Result, error};
+use super::super::error::{MpiError, Result};
 use super::super::handles::HandleTable;
 
-/// The attribute `MPI_TAG_UB`: the largest tag of a message. Nothing else shares a context with the
-/// program's messages, so that is every number that an `int` can be.
+/// The value of the attribute `MPI_TAG_UB`. No internal message shares a context with the program's
+/// messages, so no tags are reserved.
 pub const TAG_UB: i32 = i32::MAX;
 
-/// Most requests that a rank may have at once, and longest array of them.
+/// The maximum number of requests that a rank may hold, and the maximum length of a request array.
 pub const MAX_REQUESTS: usize = 100_000;
 
-/// What this section keeps of a rank.
+/// A rank's requests, matched messages and attached buffers.
 #[derive(Debug)]
 pub struct PointToPointCalls {
     requests: HandleTable<HeldRequest>,
     live: usize,
-    /// Messages that a matching probe took.
+    /// Messages that a matching probe has removed from the queue.
     messages: HandleTable<probe::MatchedMessage>,
-    /// Where buffered sends go.
     buffers: buffer::AttachedBuffers,
     /// Sends whose requests were freed before they were complete.
     orphans: Vec<Arc<RankRequest>>,
-    /// What goes on by itself.
     tasks: tasks::RankTasks,
-    /// Channels of partitioned messages.
+    /// The number of partitioned channels that this rank has opened as the sender.
     channels: u32,
-    /// The communicator of the request whose error a call is about to return: its handler gets the
-    /// error. Set only before such an error, and cleared when read.
+    /// The communicator whose error handler receives the error of the current call, if that error
+    /// belongs to a request. It is set just before the error is returned, and cleared when it is
+    /// read.
     pub blame: Option<Arc<Communicator>>,
 }
 
@@ -90,17 +91,17 @@ impl Default for PointToPointCalls {
 }
 
 impl PointToPointCalls {
-    /// Takes in a request of no communicator; its handle.
+    /// Registers a request that belongs to no communicator, and returns its handle.
     pub fn insert(&mut self, entry: RequestEntry) -> Result<i32> {
         self.hold(HeldRequest { entry, comm: None, kind: RequestKind::Other })
     }
 
-    /// Takes in a request; its errors go to the handler of `comm`.
+    /// Registers a request whose errors go to the handler of `comm`, and returns its handle.
     pub fn insert_on(&mut self, comm: &Arc<Communicator>, entry: RequestEntry) -> Result<i32> {
         self.hold(HeldRequest { entry, comm: Some(comm.clone()), kind: RequestKind::Other })
     }
 
-    /// Takes in a request of a message.
+    /// Registers a send or a receive, which can be cancelled.
     fn insert_message(
         &mut self,
         comm: &Arc<Communicator>,
@@ -110,23 +111,22 @@ impl PointToPointCalls {
         self.hold(HeldRequest { entry, comm: Some(comm.clone()), kind })
     }
 
-    /// Whether there is room for one more request: asked before anything begins.
+    /// Fails if the rank is at its request limit. Call it before starting an operation, which
+    /// cannot be undone.
     pub fn has_room(&self) -> Result<()> {
         match self.live < MAX_REQUESTS {
             true => Ok(()),
-            false => error(c::MPI_ERR_OTHER, format!("there are {MAX_REQUESTS} requests already")),
+            false => Err(too_many_requests()),
         }
     }
 
     fn hold(&mut self, held: HeldRequest) -> Result<i32> {
         self.has_room()?;
-        let full = || MpiError::new(c::MPI_ERR_OTHER, "there are too many requests");
-        let handle = self.requests.insert(held).ok_or_else(full)?;
+        let handle = self.requests.insert(held).ok_or_else(too_many_requests)?;
         self.live += 1;
         Ok(handle)
     }
 
-    /// The request of a handle.
     pub fn request(&self, handle: i32) -> Result<&HeldRequest> {
         self.requests.get(handle).ok_or_else(|| no_request(handle))
     }
@@ -141,14 +141,15 @@ impl PointToPointCalls {
         Some(held)
     }
 
-    /// A communicator or session is gone, and its buffer with it; what is in that goes on.
+    /// Detaches the buffer of a communicator or session that is freed. Its pending messages are
+    /// still delivered.
     pub fn release(&mut self, owner: BufferOwner) {
         for message in self.buffers.release(owner) {
             self.orphan(message);
         }
     }
 
-    /// Keeps a freed send in mind until it is complete.
+    /// Tracks a send that no longer has a handle, so that `MPI_Finalize` can wait for it.
     fn orphan(&mut self, request: Arc<RankRequest>) {
         if self.orphans.len() >= 64 && self.orphans.len().is_power_of_two() {
             self.orphans.retain(|orphan| !orphan.is_done());
@@ -157,6 +158,10 @@ impl PointToPointCalls {
     }
 }
 
+fn too_many_requests() -> MpiError {
+    MpiError::new(c::MPI_ERR_OTHER, format!("too many requests (the maximum is {MAX_REQUESTS})"))
+}
+
 fn no_request(handle: i32) -> MpiError {
-    MpiError::new(c::MPI_ERR_REQUEST, format!("{handle:#x} is no request"))
+    MpiError::new(c::MPI_ERR_REQUEST, format!("invalid request {handle:#x}"))
 }

@@ -1,4 +1,4 @@
-//! Requests that are started again and again.
+//! Persistent sends and receives, and `MPI_Start`.
 
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ impl Restartable for PersistentReceive {
     }
 }
 
-/// `MPI_Send_init` and its like.
+/// `MPI_Send_init` and its variants for the other send modes.
 pub fn send(cx: &mut CallContext<'_>, args: &CallArguments, how: SendMode) -> Result<()> {
     let message = outgoing(cx, args, USUAL)?;
     out(args.ptr(6), "request")?;
@@ -66,7 +66,7 @@ pub fn start(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 /// `MPI_Startall`
 pub fn start_all(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let handles = array(cx, args.int(0), args.ptr(1))?;
-    // All are looked at before one is started.
+    // Validate all requests before starting any.
     handles.iter().try_for_each(|handle| startable(cx, *handle).map(drop))?;
     handles.iter().try_for_each(|handle| start_one(cx, *handle))
 }
@@ -75,9 +75,9 @@ fn startable(cx: &mut CallContext<'_>, handle: i32) -> Result<Arc<dyn Restartabl
     match &cx.rank().p2p.request(handle)?.entry {
         RequestEntry::Persistent { again, active: None } => Ok(again.clone()),
         RequestEntry::Persistent { .. } => {
-            error(c::MPI_ERR_REQUEST, "the request is active already")
+            error(c::MPI_ERR_REQUEST, "the request is already active")
         }
-        _ => error(c::MPI_ERR_REQUEST, "the request is no persistent one"),
+        _ => error(c::MPI_ERR_REQUEST, "the request is not a persistent request"),
     }
 }
 
@@ -99,6 +99,7 @@ fn start_one(cx: &mut CallContext<'_>, handle: i32) -> Result<()> {
     }
 }
 
+/// Directs an error to the handler of the request's communicator.
 fn blamed(cx: &mut CallContext<'_>, handle: i32, error: MpiError) -> MpiError {
     let p2p = &mut cx.rank().p2p;
     p2p.blame = p2p.requests.get(handle).and_then(|held| held.comm.clone());

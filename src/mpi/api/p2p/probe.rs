@@ -1,4 +1,4 @@
-//! Messages before they are received: looked at, or taken out of the queue.
+//! Probes, matching probes and matched receives.
 
 use std::sync::Arc;
 
@@ -15,14 +15,14 @@ use super::status::{OF_NOBODY, write_status};
 use super::test::in_vain;
 use super::{MAX_REQUESTS, RequestEntry, RequestKind};
 
-/// A message that a matching probe took.
+/// A message that a matching probe has removed from the queue.
 #[derive(Debug)]
 pub struct MatchedMessage {
     message: ProbedMessage,
     comm: Arc<Communicator>,
 }
 
-/// Of the calls that receive such a message; it has no peer, tag or communicator.
+/// The positions in `MPI_Mrecv` and `MPI_Imrecv`, which have no peer, tag or communicator argument.
 const TAKEN: ArgumentPositions =
     ArgumentPositions { buffer: 0, count: 1, datatype: 2, peer: 0, tag: 0, comm: 0 };
 
@@ -35,7 +35,7 @@ fn status_of(found: &ProbeResult) -> RequestStatus {
     }
 }
 
-/// What the first three arguments ask for.
+/// Parses the source, tag and communicator arguments.
 fn asked(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
@@ -96,7 +96,7 @@ pub async fn mprobe(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()
         return give_nobody(cx, args.ptr(3), args.ptr(4));
     };
     loop {
-        // Another thread can take it in between, and so can a failure.
+        // Another thread or a failure may remove the message after the wait.
         wait(cx, &pattern).await?;
         if let Some((found, message)) = cx.rank().endpoint.take(&pattern) {
             return give(cx, &found, MatchedMessage { message, comm }, args.ptr(3), args.ptr(4));
@@ -127,7 +127,7 @@ pub async fn improbe(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<(
 fn has_room(cx: &mut CallContext<'_>) -> Result<()> {
     match cx.rank().p2p.messages.iter().nth(MAX_REQUESTS - 1) {
         None => Ok(()),
-        Some(_) => error(c::MPI_ERR_OTHER, "too many messages are probed and not received"),
+        Some(_) => error(c::MPI_ERR_OTHER, "too many matched messages have not been received"),
     }
 }
 
@@ -144,13 +144,13 @@ fn give(
     status: u32,
 ) -> Result<()> {
     let Some(handle) = cx.rank().p2p.messages.insert(taken) else {
-        return error(c::MPI_ERR_OTHER, "too many messages are probed and not received");
+        return error(c::MPI_ERR_OTHER, "too many matched messages have not been received");
     };
     cx.memory().write_i32(message, handle)?;
     write_status(cx.memory(), status, &status_of(found), false)
 }
 
-/// Begins to receive the message of a call; the program's handle is null from then on.
+/// Starts a matched receive, and sets the program's handle to `MPI_MESSAGE_NULL`.
 fn begin(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
@@ -161,7 +161,7 @@ fn begin(
     let comm = match cx.rank().p2p.messages.get(handle) {
         Some(taken) => Some(taken.comm.clone()),
         None if nobody => None,
-        None => return error(c::MPI_ERR_REQUEST, format!("{handle:#x} is no message")),
+        None => return error(c::MPI_ERR_REQUEST, format!("invalid message handle {handle:#x}")),
     };
     cx.rank().p2p.blame.clone_from(&comm);
     let span: MemorySpan = elements(cx, args, TAKEN)?;
@@ -193,7 +193,7 @@ pub fn started(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let (request, comm) = begin(cx, args)?;
     let p2p = &mut cx.rank().p2p;
     let handle = match comm {
-        // It has matched, so that a cancel of it has no effect.
+        // The message is already matched, so cancelling the request has no effect.
         Some(comm) => {
             p2p.insert_message(&comm, RequestEntry::Once(request), RequestKind::Receive)?
         }

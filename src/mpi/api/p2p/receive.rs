@@ -1,4 +1,4 @@
-//! Receives.
+//! `MPI_Recv` and `MPI_Irecv`.
 
 use std::sync::Arc;
 
@@ -10,12 +10,12 @@ use super::check::{USUAL, incoming, out, went_well};
 use super::status::write_status;
 use super::{RequestEntry, RequestKind};
 
-/// `MPI_Recv`
+/// Starts `MPI_Recv`. The dispatcher waits for the returned request.
 pub fn blocking(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<Arc<RankRequest>> {
     Ok(incoming(cx, args, USUAL)?.expect(cx))
 }
 
-/// The end of `MPI_Recv`.
+/// Finishes `MPI_Recv` once its request is complete.
 pub fn received(
     cx: &mut CallContext<'_>,
     args: &CallArguments,

@@ -1,4 +1,4 @@
-//! Sends of all modes.
+//! Blocking and nonblocking sends, in all four send modes.
 
 use std::sync::Arc;
 
@@ -9,16 +9,14 @@ use crate::mpi::error::Result;
 use super::check::{CheckedSend, USUAL, out, outgoing, went_well};
 use super::{RequestEntry, RequestKind, buffer};
 
-/// How a message is sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SendMode {
-    /// As the engine does it.
+    /// A standard, synchronous or ready send, which the engine implements.
     As(SendCompletion),
-    /// From a buffer.
     Buffered,
 }
 
-/// Begins a send. Complete at once if it is buffered.
+/// Starts a send. The request of a buffered send is already complete.
 pub fn begin(
     cx: &mut CallContext<'_>,
     message: CheckedSend,
@@ -30,7 +28,7 @@ pub fn begin(
     }
 }
 
-/// A send that is complete when the call returns.
+/// Starts `MPI_Send` or a variant. The dispatcher waits for the returned request.
 pub fn blocking(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
@@ -40,7 +38,7 @@ pub fn blocking(
     begin(cx, message, how)
 }
 
-/// The end of that.
+/// Finishes a blocking send once its request is complete.
 pub fn sent(
     _cx: &mut CallContext<'_>,
     _args: &CallArguments,
@@ -49,7 +47,7 @@ pub fn sent(
     went_well(status)
 }
 
-/// A send that goes on while the program does something else.
+/// `MPI_Isend` and its variants.
 pub fn started(cx: &mut CallContext<'_>, args: &CallArguments, how: SendMode) -> Result<()> {
     let message = outgoing(cx, args, USUAL)?;
     out(args.ptr(6), "request")?;

@@ -1,6 +1,9 @@
-//! `MPI_Send` and `MPI_Recv` of a few predefined elements between ranks of a node, without a request or a
-//! [context](crate::mpi::context::CallContext): those would take most of the time. Each does all of its call and
-//! returns `true`, or does nothing and leaves the call, and every error, to its usual handler.
+//! The fast path of `MPI_Send` and `MPI_Recv`, for small messages of predefined datatypes between
+//! ranks on one node. It creates no request and no [context](crate::mpi::context::CallContext),
+//! which would dominate the latency.
+//!
+//! A fast path either performs the whole call and returns `true`, or has no effect and returns
+//! `false`. The regular handler then runs, and reports any error.
 
 use wasmtime::Caller;
 
@@ -14,10 +17,9 @@ use crate::mpi::rank::{InitPhase, MpiRank};
 use crate::mpi::turns;
 use crate::mpi::types::Datatype;
 
-/// One of the two, with the arguments of its call.
 pub type ShortPath = fn(&mut Caller<'_, InstanceState>, &[i32]) -> bool;
 
-/// That of a function.
+/// Returns the fast path of an MPI function, if it has one.
 pub fn short_path(function: &str) -> Option<ShortPath> {
     match function {
         "MPI_Send" => Some(|caller, args| send(caller, args).is_some()),
@@ -42,7 +44,7 @@ fn receive(caller: &mut Caller<'_, InstanceState>, args: &[i32]) -> Option<()> {
     let &[at, count, datatype, source, tag, comm, status_at] = args else { return None };
     let room = length(at, count, datatype)?;
     let (at, status_at) = (at.cast_unsigned(), status_at.cast_unsigned());
-    // Once the message is taken, nothing may fail.
+    // Check the bounds first, because nothing may fail after the message has been dequeued.
     let size = guest::memory(caller).ok()?.size;
     if at as usize + room > size || status_at as usize + status::SIZE as usize > size {
         return None;
@@ -61,7 +63,7 @@ fn receive(caller: &mut Caller<'_, InstanceState>, args: &[i32]) -> Option<()> {
     Some(())
 }
 
-/// How many bytes the elements are, if they are few and have no gaps.
+/// Returns the size in bytes of a message, if it is contiguous and small enough for the fast path.
 fn length(at: i32, count: i32, datatype: i32) -> Option<usize> {
     let (0, len) = Datatype::predefined(datatype)?.run(u64::try_from(count).ok()?)? else {
         return None;
@@ -70,7 +72,8 @@ fn length(at: i32, count: i32, datatype: i32) -> Option<usize> {
     usize::try_from(len).ok().filter(|len| is_address && *len <= SHORT_MESSAGE)
 }
 
-/// Lends the rank, if it has no threads and nothing else to do in a call.
+/// Runs `call` on the rank, provided that MPI is initialised and the program has neither threads
+/// nor user-defined operations.
 fn with_rank<T>(
     caller: &mut Caller<'_, InstanceState>,
     call: impl FnOnce(&MpiRank, &tokio::runtime::Handle) -> Option<T>,

@@ -1,5 +1,5 @@
-//! `MPI_Status` in a program's memory: source, tag and error, then words of our own, the number of
-//! bytes in two and whether it was cancelled in one; and the calls about it.
+//! `MPI_Status` and its accessors. In guest memory, a status has the public fields source, tag and
+//! error, followed by a 64-bit byte count and a 32-bit cancellation flag.
 
 use std::ops::Range;
 
@@ -13,21 +13,19 @@ use crate::mpi::types::Datatype;
 
 use super::check::out;
 
-/// Bytes of a status.
 pub const SIZE: u32 = 32;
 
-/// Of a receive from nobody.
+/// The status of a receive from `MPI_PROC_NULL`.
 pub const OF_NOBODY: RequestStatus =
     RequestStatus { source: c::MPI_PROC_NULL, ..RequestStatus::EMPTY };
 
-/// Where what is.
 const ERROR: u64 = 8;
 const OURS: u64 = 12;
-/// All but the error.
+/// The byte ranges of all fields except the error.
 pub const WITHOUT_ERROR: [Range<usize>; 2] = [0..ERROR as usize, OURS as usize..SIZE as usize];
 
-/// Writes a status, unless the program wants none; its error too if `with_error`, which is only
-/// for calls that end several requests.
+/// Writes a status, unless the address is `MPI_STATUS_IGNORE`. The error field is written only if
+/// `with_error` is set, because a call that completes a single request must leave it unchanged.
 pub fn write_status(
     memory: &RankMemory,
     at: u32,
@@ -46,7 +44,6 @@ pub fn write_status(
         .try_for_each(|part| memory.write(at + part.start as u64, &bytes[part]))
 }
 
-/// A status as it is in a program's memory.
 pub fn encode_status(status: &RequestStatus) -> [u8; SIZE as usize] {
     let mut bytes = [0; SIZE as usize];
     bytes[..4].copy_from_slice(&status.source.to_le_bytes());
@@ -57,10 +54,9 @@ pub fn encode_status(status: &RequestStatus) -> [u8; SIZE as usize] {
     bytes
 }
 
-/// Reads a status.
 pub fn read_status(memory: &RankMemory, at: u32) -> Result<RequestStatus> {
     if at.cast_signed() == c::MPI_STATUS_IGNORE {
-        return error(c::MPI_ERR_ARG, "MPI_STATUS_IGNORE is no status to read");
+        return error(c::MPI_ERR_ARG, "MPI_STATUS_IGNORE is not allowed here");
     }
     let mut bytes = [0; SIZE as usize];
     memory.read(u64::from(at), &mut bytes)?;
@@ -78,7 +74,7 @@ pub fn read_status(memory: &RankMemory, at: u32) -> Result<RequestStatus> {
     })
 }
 
-/// Writes a count, or `MPI_UNDEFINED` when it is none, or more than an `int` holds.
+/// Writes a count, or `MPI_UNDEFINED` if it is `None` or does not fit the output type.
 fn give_count(cx: &CallContext<'_>, at: u32, count: Option<u64>, wide: bool) -> Result<()> {
     let undefined = i64::from(c::MPI_UNDEFINED);
     let count = count.and_then(|count| i64::try_from(count).ok()).unwrap_or(undefined);
@@ -114,10 +110,10 @@ pub(super) fn set_elements(cx: &mut CallContext<'_>, args: &CallArguments) -> Re
     let datatype = types::any(cx, args.i32(1))?;
     let count = args.int(2);
     let Ok(count) = u64::try_from(count) else {
-        return error(c::MPI_ERR_COUNT, format!("{count} is no count"));
+        return error(c::MPI_ERR_COUNT, format!("invalid count {count}"));
     };
     let Some(bytes) = datatype.bytes_of(count) else {
-        return error(c::MPI_ERR_COUNT, format!("{count} elements are too many"));
+        return error(c::MPI_ERR_COUNT, format!("count {count} is too large"));
     };
     status.bytes = bytes;
     write_status(cx.memory(), args.ptr(0), &status, true)

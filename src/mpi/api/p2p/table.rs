@@ -1,4 +1,4 @@
-//! The calls of these chapters by name.
+//! The point-to-point handlers, by function name.
 
 use crate::mpi::dispatch::MpiHandler::{Now, Request, Wait};
 use crate::mpi::dispatch::{HandlerTable, MpiHandler, waits};
@@ -17,7 +17,6 @@ const READY: SendMode = SendMode::As(SendCompletion::Ready);
 const DETACH: MpiHandler = waits!(buffer::detach);
 const FLUSH: MpiHandler = waits!(buffer::flush);
 
-/// The calls.
 pub const TABLE: HandlerTable = &[
     ("MPI_Send", Request(|cx, args| send::blocking(cx, args, STANDARD), send::sent)),
     ("MPI_Bsend", Request(|cx, args| send::blocking(cx, args, SendMode::Buffered), send::sent)),

@@ -1,4 +1,4 @@
-//! Tasks that go on with requests while the program computes. They end with the rank.
+//! Background tasks that advance requests while the program computes.
 
 use std::future::Future;
 
@@ -6,16 +6,15 @@ use tokio::task::AbortHandle;
 
 use crate::mpi::context::CallContext;
 
-/// Those of a rank.
+/// The tasks of one rank, which are aborted when it terminates.
 #[derive(Debug, Default)]
 pub struct RankTasks {
     all: Vec<AbortHandle>,
-    /// How many are looked through for those that have ended.
+    /// Finished tasks are removed when the list reaches this length.
     crowd: usize,
 }
 
 impl RankTasks {
-    /// Starts a task of the calling rank.
     pub fn spawn(cx: &mut CallContext<'_>, task: impl Future<Output = ()> + Send + 'static) {
         let task = cx.rank().endpoint.spawn(task);
         let tasks = &mut cx.rank().p2p.tasks;

@@ -1,5 +1,5 @@
-//! Tests whether one, any, some or all of several requests are complete. A test without success
-//! lets other ranks run: a program that tests in a loop waits for them.
+//! `MPI_Test` and its variants. An unsuccessful test yields to other ranks, because a program that
+//! tests in a loop is waiting for them.
 
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
@@ -11,7 +11,7 @@ use super::finish::{ArrayItem, RequestSlot, finish_all, finish_one, finish_some,
 use super::status::write_status;
 use super::wait::{all_idle, first_done, gives_up, lists};
 
-/// Writes that nothing is complete yet, and does what others may wait for.
+/// Writes 0 to `flag`, applies queued user-defined operations, and yields.
 pub async fn in_vain(cx: &mut CallContext<'_>, flag: u32) -> Result<()> {
     cx.memory().write_i32(flag, 0)?;
     super::super::coll::serve(cx).await;
@@ -41,8 +41,8 @@ pub async fn any(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     }
 }
 
-/// One of several requests that is complete, with its index and the flag told; without one all is
-/// told that there is to tell.
+/// Writes the index and the flag of `MPI_Testany`. Returns the request that is done, if any, whose
+/// status the caller must write.
 pub(super) async fn done_one(
     cx: &mut CallContext<'_>,
     args: &CallArguments,

@@ -1,4 +1,4 @@
-//! Waits for one, any, some or all of several requests.
+//! `MPI_Wait` and its variants.
 
 use std::task::Poll;
 
@@ -36,8 +36,13 @@ pub async fn any(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
         cx.memory().write_i32(args.ptr(2), c::MPI_UNDEFINED)?;
         return write_status(cx.memory(), args.ptr(3), &RequestStatus::EMPTY, true);
     }
-    cx.wait(any_done(&items)).await;
-    let Some((index, item)) = first_done(&items) else { return Ok(()) };
+    let (index, item) = loop {
+        cx.wait(any_done(&items)).await;
+        // Another thread may have acknowledged the failure that ended the wait.
+        if let Some(done) = first_done(&items) {
+            break done;
+        }
+    };
     cx.memory().write_i32(args.ptr(2), index)?;
     finish_one(cx, item.place, args.ptr(3)).await
 }
@@ -51,7 +56,10 @@ pub async fn some(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
         return cx.memory().write_i32(into.count, c::MPI_UNDEFINED);
     }
     out(into.indices, "array_of_indices")?;
-    cx.wait(any_done(&items)).await;
+    // As in `any`, the condition that ended a wait may no longer hold.
+    while first_done(&items).is_none() {
+        cx.wait(any_done(&items)).await;
+    }
     finish_some(cx, &items, into).await
 }
 
@@ -64,35 +72,35 @@ pub async fn all(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     finish_all(cx, &items, args.ptr(2)).await
 }
 
-/// Where the calls for some put what they find.
+/// Returns the output arguments of the `some` calls.
 pub fn lists(args: &CallArguments) -> CompletionLists {
     CompletionLists { count: args.ptr(2), indices: args.ptr(3), statuses: args.ptr(4) }
 }
 
-/// Whether nothing is under way of any.
 pub fn all_idle(items: &[ArrayItem]) -> bool {
     items.iter().all(|item| item.progress.is_idle())
 }
 
-/// The first that is complete.
+/// Returns the first active request that is done, with its index.
 pub fn first_done(items: &[ArrayItem]) -> Option<(i32, &ArrayItem)> {
     let done = |item: &ArrayItem| !item.progress.is_idle() && item.progress.is_done();
     let index = items.iter().position(done)?;
     Some((i32::try_from(index).ok()?, items.get(index)?))
 }
 
-/// Waits until one that is under way is complete.
+/// Waits until an active request is done.
 async fn any_done(items: &[ArrayItem]) {
     std::future::poll_fn(|task| {
         let under_way = items.iter().filter(|item| !item.progress.is_idle());
-        // Without an early end, so that each of them wakes.
+        // Do not short-circuit, so that every request registers the waker.
         let done = under_way.filter(|item| item.progress.poll(task.waker()).is_ready()).count();
         if done > 0 { Poll::Ready(()) } else { Poll::Pending }
     })
     .await;
 }
 
-/// Waits until all are complete, or until one has failed so that others may never be.
+/// Waits until all requests are done, or until one reports a failure after which the others may
+/// never complete.
 async fn all_done(items: &[ArrayItem]) {
     if items.iter().any(gives_up) {
         return;
@@ -104,14 +112,14 @@ async fn all_done(items: &[ArrayItem]) {
             gives_up(item)
         })
         .collect();
-    while let Some(gives_up) = open.next().await {
-        if gives_up {
+    while let Some(failed) = open.next().await {
+        if failed {
             return;
         }
     }
 }
 
-/// Whether a request says that a process has failed or that the communicator is revoked.
+/// Whether a request reports a failed process or a revoked communicator.
 pub fn gives_up(item: &ArrayItem) -> bool {
     let error = item.progress.status().map_or(c::MPI_SUCCESS, |status| status.error);
     let failures = [c::MPIX_ERR_PROC_FAILED, c::MPIX_ERR_PROC_FAILED_PENDING, c::MPIX_ERR_REVOKED];

@@ -1,4 +1,4 @@
-//! Grids.
+//! Handlers for Cartesian topologies.
 
 use std::sync::Arc;
 
@@ -10,7 +10,6 @@ use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::error::{MpiError, Result, error};
 use crate::mpi::topology::{CartesianGrid, MOST_DIMS, Topology, balanced};
 
-/// The grid of a communicator.
 fn of(cx: &mut CallContext<'_>, handle: i32) -> Result<(Arc<Communicator>, CartesianGrid)> {
     let comm = cx.rank().comm(handle)?;
     match comm.topology.as_deref() {
@@ -18,11 +17,11 @@ fn of(cx: &mut CallContext<'_>, handle: i32) -> Result<(Arc<Communicator>, Carte
             let cart = cart.clone();
             Ok((comm, cart))
         }
-        _ => other_topology("cartesian"),
+        _ => other_topology("Cartesian"),
     }
 }
 
-/// The grid that a call asks for, and how many ranks it has.
+/// Parses the grid arguments, and returns the grid and its size.
 fn asked(
     cx: &CallContext<'_>,
     args: &CallArguments,
@@ -32,14 +31,14 @@ fn asked(
     let (dims, periods) = (ints(cx, args.ptr(2), len)?, ints(cx, args.ptr(3), len)?);
     let positive = |dim: &i64| u32::try_from(*dim).ok().filter(|dim| *dim > 0);
     let Some(dims) = dims.iter().map(positive).collect::<Option<Vec<u32>>>() else {
-        return error(c::MPI_ERR_DIMS, "a dimension of a grid is not positive");
+        return error(c::MPI_ERR_DIMS, "all grid dimensions must be positive");
     };
     let cart = CartesianGrid { dims, periods: periods.iter().map(|ring| *ring != 0).collect() };
     match cart.size().filter(|size| *size <= comm.group.size()) {
         Some(size) => Ok((cart, size)),
         None => error(
             c::MPI_ERR_DIMS,
-            format!("the grid has more ranks than the {} of the communicator", comm.group.size()),
+            format!("the grid is larger than the communicator (size {})", comm.group.size()),
         ),
     }
 }
@@ -75,12 +74,12 @@ pub fn dim_get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     cx.memory().write_i32(out(args.ptr(1))?, dims)
 }
 
-/// Room for as many numbers as there are dimensions.
+/// Checks that the program's output arrays have an element for each dimension.
 fn room(given: i64, cart: &CartesianGrid) -> Result<()> {
     match usize::try_from(given).is_ok_and(|given| given >= cart.dims.len()) {
         true => Ok(()),
         false => Err(MpiError::arg(format!(
-            "there is room for {given} dimensions, and the grid has {}",
+            "`maxdims` is {given}, but the grid needs {}",
             cart.dims.len()
         ))),
     }
@@ -101,7 +100,7 @@ pub fn rank(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     match cart.rank(&coords) {
         Some(rank) => cx.memory().write_i32(out(args.ptr(2))?, rank.cast_signed()),
         None => {
-            let why = format!("coordinates {coords:?} are outside of the grid {:?}", cart.dims);
+            let why = format!("coordinates {coords:?} are outside the grid {:?}", cart.dims);
             Err(MpiError::arg(why))
         }
     }
@@ -119,7 +118,8 @@ pub fn shift(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let (comm, cart) = of(cx, args.i32(0))?;
     let direction = usize::try_from(args.int(1)).ok().filter(|at| *at < cart.dims.len());
     let Some(direction) = direction else {
-        let why = format!("{} is no dimension of {}", args.int(1), cart.dims.len());
+        let why =
+            format!("invalid direction {} for a {}-dimensional grid", args.int(1), cart.dims.len());
         return error(c::MPI_ERR_DIMS, why);
     };
     let step = |steps| cart.step(comm.rank, direction, steps);
@@ -128,12 +128,12 @@ pub fn shift(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     cx.memory().write_i32(out(args.ptr(4))?, destination)
 }
 
-/// Numbers given stay; those that are 0 are found.
+/// Fills in the dimensions that are 0, and keeps the others.
 pub fn dims_create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let len = count(args.int(1), MOST_DIMS, c::MPI_ERR_DIMS, "dimensions")?;
     let nodes = u32::try_from(args.int(0)).ok().filter(|nodes| *nodes > 0);
     let Some(nodes) = nodes else {
-        return error(c::MPI_ERR_DIMS, format!("{} is no number of ranks", args.int(0)));
+        return error(c::MPI_ERR_DIMS, format!("invalid number of ranks: {}", args.int(0)));
     };
     let mut dims = ints(cx, args.ptr(2), len)?;
     if dims.iter().any(|dim| *dim < 0) {
@@ -146,7 +146,7 @@ pub fn dims_create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()>
     let free = dims.iter().filter(|dim| **dim == 0).count();
     let rest = rest.and_then(|rest| u32::try_from(rest).ok());
     let Some(rest) = rest.filter(|rest| free > 0 || *rest == 1 || len == 0) else {
-        let why = format!("{nodes} ranks do not fit the dimensions {dims:?}");
+        let why = format!("dimensions {dims:?} are incompatible with a grid of size {nodes}");
         return error(c::MPI_ERR_DIMS, why);
     };
     if free == 0 {

@@ -1,4 +1,4 @@
-//! Graphs of which every rank knows its own edges.
+//! Handlers for distributed graph topologies, in which each rank stores only its own edges.
 
 use bytes::{BufMut, Bytes};
 
@@ -11,27 +11,24 @@ use crate::mpi::error::{MpiError, Result};
 use crate::mpi::exchange::{ExchangeCircle, strange};
 use crate::mpi::topology::{DistGraph, Topology};
 
-/// An edge: from, to, weight.
+/// Source, destination and weight.
 type WeightedEdge = [i32; 3];
 
-/// Whether an address stands for "no weights at all".
 fn unweighted(at: u32) -> bool {
     at == c::MPI_UNWEIGHTED.cast_unsigned()
 }
 
-/// So many weights.
 fn weights(cx: &CallContext<'_>, at: u32, len: usize) -> Result<Vec<i32>> {
     if len > 0 && at == c::MPI_WEIGHTS_EMPTY.cast_unsigned() {
-        return Err(MpiError::arg("MPI_WEIGHTS_EMPTY is given for edges that there are"));
+        return Err(MpiError::arg("MPI_WEIGHTS_EMPTY is not allowed for a nonzero degree"));
     }
     let weight = |weight: i64| match i32::try_from(weight) {
         Ok(weight) if weight >= 0 => Ok(weight),
-        _ => Err(MpiError::arg(format!("the weight {weight} of an edge is negative"))),
+        _ => Err(MpiError::arg(format!("edge weight {weight} is negative"))),
     };
     ints(cx, at, len)?.into_iter().map(weight).collect()
 }
 
-/// So many ranks.
 fn ranks(cx: &CallContext<'_>, comm: &Communicator, at: u32, len: usize) -> Result<Vec<i32>> {
     let rank = |rank: i64| rank_in(comm, rank).map(u32::cast_signed);
     ints(cx, at, len)?.into_iter().map(rank).collect()
@@ -44,7 +41,7 @@ pub async fn create_adjacent(cx: &mut CallContext<'_>, args: &CallArguments) -> 
     let (into, from) = (edges(1)?, edges(4)?);
     let sources = ranks(cx, &comm, args.ptr(2), into)?;
     let destinations = ranks(cx, &comm, args.ptr(5), from)?;
-    // Both say the same, or it is an error of the program's.
+    // A correct program passes `MPI_UNWEIGHTED` for both directions or for neither.
     let weights = match unweighted(args.ptr(3)) || unweighted(args.ptr(6)) {
         true => None,
         false => Some((weights(cx, args.ptr(3), into)?, weights(cx, args.ptr(6), from)?)),
@@ -56,7 +53,7 @@ pub async fn create_adjacent(cx: &mut CallContext<'_>, args: &CallArguments) -> 
     give(cx, args.ptr(9), made)
 }
 
-/// The edges that this rank tells of.
+/// Parses the edges that this rank contributes to `MPI_Dist_graph_create`.
 fn told(
     cx: &CallContext<'_>,
     args: &CallArguments,
@@ -110,7 +107,8 @@ pub async fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()
     give(cx, args.ptr(8), made)
 }
 
-/// For each rank the edges that begin or end at it, as all ranks told them.
+/// Takes the edges that all ranks contributed, and returns for each rank those that start or end at
+/// it.
 fn sort(size: usize, all: &[Bytes]) -> Result<Vec<Bytes>> {
     let mut sorted = vec![Vec::new(); size];
     for told in all {
@@ -148,7 +146,6 @@ fn decode(bytes: &[u8]) -> Result<Vec<WeightedEdge>> {
     Ok(edges.iter().map(|edge| [0, 1, 2].map(|at| number(edge, at))).collect())
 }
 
-/// The edges of this rank.
 fn of(cx: &mut CallContext<'_>, handle: i32) -> Result<DistGraph> {
     match cx.rank().comm(handle)?.topology.as_deref() {
         Some(Topology::Dist(graph)) => Ok(graph.clone()),
@@ -164,7 +161,7 @@ pub fn neighbours_count(cx: &mut CallContext<'_>, args: &CallArguments) -> Resul
     cx.memory().write_i32(out(args.ptr(3))?, graph.weights.is_some().into())
 }
 
-/// As many as there is room for.
+/// Writes no more neighbours than the program's arrays can hold.
 pub fn neighbours(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let graph = of(cx, args.i32(0))?;
     let into = count(args.int(1), usize::MAX, c::MPI_ERR_ARG, "sources")?;

@@ -1,4 +1,4 @@
-//! Graphs that every rank knows whole.
+//! Handlers for graph topologies, in which every rank stores the whole graph.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::error::{MpiError, Result};
 use crate::mpi::topology::{GraphTopology, Topology};
 
-/// Most edges of a graph, as one rank gives them.
+/// The maximum number of edges that one rank may specify.
 pub const MOST_EDGES: usize = 1 << 24;
 
-/// The graph of a communicator.
+/// Returns a communicator and its topology, which must be a graph.
 fn of(cx: &mut CallContext<'_>, handle: i32) -> Result<(Arc<Communicator>, Arc<Topology>)> {
     let comm = cx.rank().comm(handle)?;
     match &comm.topology {
@@ -31,23 +31,22 @@ fn graph(topology: &Topology) -> Result<&GraphTopology> {
     }
 }
 
-/// The graph that a call asks for.
 fn asked(cx: &CallContext<'_>, args: &CallArguments, comm: &Communicator) -> Result<GraphTopology> {
     let size = comm.group.members().len();
-    let nodes = count(args.int(1), size, c::MPI_ERR_ARG, "nodes of a graph")?;
+    let nodes = count(args.int(1), size, c::MPI_ERR_ARG, "graph nodes")?;
     let (mut index, mut before) = (Vec::with_capacity(nodes), 0);
     for end in ints(cx, args.ptr(2), nodes)? {
         if end < before {
-            return Err(MpiError::arg(format!("the index of a graph goes from {before} to {end}")));
+            return Err(MpiError::arg(format!("`index` decreases from {before} to {end}")));
         }
         before = end;
-        let end = count(end, MOST_EDGES, c::MPI_ERR_ARG, "edges of a graph")?;
+        let end = count(end, MOST_EDGES, c::MPI_ERR_ARG, "graph edges")?;
         index.push(u32::try_from(end).unwrap_or(0));
     }
     let edges = index.last().copied().unwrap_or(0) as usize;
     let node = |edge: i64| match i32::try_from(edge) {
         Ok(node) if usize::try_from(node).is_ok_and(|node| node < nodes) => Ok(node),
-        _ => Err(MpiError::arg(format!("an edge goes to {edge}; the graph has {nodes} nodes"))),
+        _ => Err(MpiError::arg(format!("invalid edge to node {edge} (the node count is {nodes})"))),
     };
     let edges = ints(cx, args.ptr(3), edges)?.into_iter().map(node).collect::<Result<_>>()?;
     Ok(GraphTopology { index, edges })
@@ -78,7 +77,7 @@ pub fn dims_get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     cx.memory().write_i32(out(args.ptr(2))?, len(graph.edges.len()))
 }
 
-/// As much as there is room for.
+/// Writes no more entries than the program's arrays can hold.
 pub fn get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let (_, topology) = of(cx, args.i32(0))?;
     let graph = graph(&topology)?;

@@ -1,4 +1,4 @@
-//! Topologies.
+//! Virtual topologies: Cartesian grids, graphs and distributed graphs.
 
 mod cart;
 mod dist;
@@ -18,7 +18,6 @@ use crate::mpi::topology::Topology;
 
 use super::comm::{count, hints, out};
 
-/// The calls.
 pub const TABLE: HandlerTable = &[
     ("MPI_Topo_test", MpiHandler::Now(test)),
     ("MPI_Dims_create", MpiHandler::Now(cart::dims_create)),
@@ -48,8 +47,8 @@ fn test(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     cx.memory().write_i32(out(args.ptr(1))?, kind)
 }
 
-/// A communicator of the first `size` ranks of another, laid out. Ranks keep their order: no
-/// layout is known that would do better. `None` for who is not of them.
+/// Creates a communicator with a topology from the first `size` ranks of `comm`. Ranks are never
+/// reordered, because no better order is known. Returns `None` on the remaining ranks.
 async fn laid_out(
     cx: &mut CallContext<'_>,
     comm: Arc<Communicator>,
@@ -65,7 +64,7 @@ async fn laid_out(
     Ok(made.map(|made| made.laid_out(topology)))
 }
 
-/// An array of `int`; none is read where its length is 0.
+/// Reads an array of `int`. The pointer may be null if the array is empty.
 fn ints(cx: &CallContext<'_>, at: u32, len: usize) -> Result<Vec<i64>> {
     match len {
         0 => Ok(Vec::new()),
@@ -73,7 +72,7 @@ fn ints(cx: &CallContext<'_>, at: u32, len: usize) -> Result<Vec<i64>> {
     }
 }
 
-/// Writes an array of `int`; nothing where its length is 0.
+/// Writes an array of `int`. The pointer may be null if the array is empty.
 fn write_ints(cx: &CallContext<'_>, at: u32, values: impl IntoIterator<Item = i32>) -> Result<()> {
     let values: Vec<i64> = values.into_iter().map(i64::from).collect();
     match values.len() {
@@ -82,18 +81,17 @@ fn write_ints(cx: &CallContext<'_>, at: u32, values: impl IntoIterator<Item = i3
     }
 }
 
-/// A rank of a communicator.
 fn rank_in(comm: &Communicator, rank: i64) -> Result<u32> {
     match u32::try_from(rank).ok().filter(|rank| *rank < comm.group.size()) {
         Some(rank) => Ok(rank),
         None => {
-            let why = format!("{rank} is no rank of a communicator of {}", comm.group.size());
+            let why =
+                format!("invalid rank {rank} for a communicator of size {}", comm.group.size());
             error(c::MPI_ERR_RANK, why)
         }
     }
 }
 
-/// What to say of a communicator that is laid out otherwise.
 fn other_topology<T>(what: &str) -> Result<T> {
     error(c::MPI_ERR_TOPOLOGY, format!("the communicator has no {what} topology"))
 }

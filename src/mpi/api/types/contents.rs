@@ -1,4 +1,5 @@
-//! What a type was made of.
+//! `MPI_Type_get_envelope` and `MPI_Type_get_contents`, which decode how a datatype was
+//! constructed.
 
 use super::{TypeEntry, put};
 use crate::mpi::constants as c;
@@ -27,7 +28,7 @@ pub(super) fn contents(cx: &mut CallContext<'_>, args: &CallArguments) -> Result
         return error(c::MPI_ERR_TYPE, "a predefined datatype has no contents");
     }
     let numbers = datatype.recipe().numbers(datatype.is_large());
-    // The limits come first, then the arrays, in the same order.
+    // The arguments are the capacities of the arrays, followed by the arrays in the same order.
     let arrays = if args.large { 4 } else { 3 };
     let parts = datatype.parts();
     let mut all = vec![
@@ -41,7 +42,7 @@ pub(super) fn contents(cx: &mut CallContext<'_>, args: &CallArguments) -> Result
     for (place, (len, _)) in all.iter().enumerate() {
         let most = args.int(1 + place);
         if usize::try_from(most).map_or(true, |most| most < *len) {
-            let why = format!("{len} numbers or types do not fit where {most} do");
+            let why = format!("an output array has capacity {most}, but needs {len}");
             return error(c::MPI_ERR_ARG, why);
         }
     }
@@ -54,7 +55,7 @@ pub(super) fn contents(cx: &mut CallContext<'_>, args: &CallArguments) -> Result
     cx.memory().write_array(args.ptr(2 * arrays), &handles, false)
 }
 
-/// Handles for types: new ones, but for those that are predefined.
+/// Returns a handle for each datatype. Derived datatypes get new handles.
 fn hand_out(cx: &mut CallContext<'_>, parts: &[Datatype]) -> Result<Vec<i64>> {
     let types = &mut cx.rank().types;
     let permanent: Vec<(i32, Datatype)> = types
@@ -74,12 +75,12 @@ fn hand_out(cx: &mut CallContext<'_>, parts: &[Datatype]) -> Result<Vec<i64>> {
     Ok(handles)
 }
 
-/// The type asked about. One made by a call with `_c` is only for such calls: its counts may not
-/// fit elsewhere.
+/// Resolves the datatype argument. One that was created by a large-count (`_c`) function can only
+/// be decoded by such a function, because its counts may not fit an `int`.
 fn of(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<Datatype> {
     let datatype = super::any(cx, args.i32(0))?;
     if datatype.is_large() && !args.large {
-        let why = format!("the type has large counts: only {}_c tells of them", args.name);
+        let why = format!("the datatype has large counts; use {}_c", args.name);
         return error(c::MPI_ERR_TYPE, why);
     }
     Ok(datatype)

@@ -1,4 +1,4 @@
-//! Handles of types: commit, duplicate, free, names.
+//! Commits, duplicates, frees and names datatypes.
 
 use super::{TypeEntry, no_type, put};
 use crate::mpi::api::comm::{copy_type_attributes, delete_type_attributes};
@@ -7,7 +7,7 @@ use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::error::{Result, error};
 use crate::mpi::types::{BasicType, Datatype, TypeRecipe};
 
-/// Longest name, without its NUL.
+/// The maximum length of a name, excluding the terminating NUL.
 const MAX_NAME: usize = c::MPI_MAX_OBJECT_NAME as usize - 1;
 
 pub(super) fn commit(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
@@ -21,7 +21,7 @@ pub(super) fn commit(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<(
 pub(super) async fn dup(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let old = args.i32(0);
     if args.ptr(1) == 0 {
-        return error(c::MPI_ERR_ARG, "a null pointer for a result");
+        return error(c::MPI_ERR_ARG, "`newtype` is a null pointer");
     }
     let types = &mut cx.rank().types;
     let part = types.any(old)?;
@@ -55,7 +55,7 @@ pub(super) async fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Resu
 pub(super) fn set_name(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let at = args.ptr(1);
     if at == 0 {
-        return error(c::MPI_ERR_ARG, "a null pointer for a name");
+        return error(c::MPI_ERR_ARG, "`type_name` is a null pointer");
     }
     let name = match cx.memory().read_string(at, MAX_NAME)? {
         Some(name) => name,

@@ -1,4 +1,4 @@
-//! The constructors.
+//! Handlers for the datatype constructors.
 
 use super::{TypeEntry, put};
 use crate::mpi::constants as c;
@@ -89,15 +89,15 @@ pub(super) fn f90_integer(cx: &mut CallContext<'_>, args: &CallArguments) -> Res
     f90(cx, TypeRecipe::F90Integer { r: args.i32(0) }, args.ptr(1))
 }
 
-/// Such a type is there once for the same arguments, and stays.
+/// Repeated calls with the same arguments return the same handle, which cannot be freed.
 fn f90(cx: &mut CallContext<'_>, recipe: TypeRecipe, at: u32) -> Result<()> {
     let key = match recipe {
         TypeRecipe::F90Real { p, r } | TypeRecipe::F90Complex { p, r } => (recipe.combiner(), p, r),
         TypeRecipe::F90Integer { r } => (recipe.combiner(), 0, r),
-        _ => return error(c::MPI_ERR_INTERN, "no type of Fortran"),
+        _ => return error(c::MPI_ERR_INTERN, "the constructor is not that of a Fortran type"),
     };
     if find_f90(&recipe).is_none() {
-        return error(c::MPI_ERR_ARG, "no type of Fortran has that precision and range");
+        return error(c::MPI_ERR_ARG, "no Fortran type has the requested precision and range");
     }
     let types = &mut cx.rank().types;
     let handle = match types.f90.get(&key) {
@@ -122,13 +122,15 @@ pub(super) fn match_size(cx: &mut CallContext<'_>, args: &CallArguments) -> Resu
         c::MPI_TYPECLASS_COMPLEX => {
             &[c::MPI_COMPLEX4, c::MPI_COMPLEX8, c::MPI_COMPLEX16, c::MPI_COMPLEX32]
         }
-        class => return error(c::MPI_ERR_ARG, format!("{class} is no class of types")),
+        class => return error(c::MPI_ERR_ARG, format!("invalid type class {class}")),
     };
     let size = u64::try_from(args.int(1)).ok();
     let fits = |handle: &&i32| BasicType::of(**handle).map(BasicType::size) == size;
     match handles.iter().find(fits) {
         Some(handle) => put(cx, args.ptr(2), i64::from(*handle), false),
-        None => error(c::MPI_ERR_ARG, format!("no such type has {} bytes", args.int(1))),
+        None => {
+            error(c::MPI_ERR_ARG, format!("no datatype of this class has size {}", args.int(1)))
+        }
     }
 }
 
@@ -139,8 +141,8 @@ pub(super) fn value_index(cx: &mut CallContext<'_>, args: &CallArguments) -> Res
     put(cx, args.ptr(2), i64::from(handle), false)
 }
 
-/// Makes a type of the one whose handle is the argument at `old`; the one behind it says where the
-/// new handle goes.
+/// Derives a datatype from the one at argument `old_index`. The next argument receives the new
+/// handle.
 fn make(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
@@ -167,11 +169,12 @@ fn insert(
 fn count(count: i64) -> Result<i64> {
     match count {
         0.. => Ok(count),
-        _ => error(c::MPI_ERR_COUNT, format!("{count} is no count")),
+        _ => error(c::MPI_ERR_COUNT, format!("invalid count {count}")),
     }
 }
 
-/// An array of counts, as many as the argument at `many` says; wide ones in a call with `_c`.
+/// Reads an array of counts, whose length is the argument at `len_index`. Its elements have 64 bits
+/// in a large-count function.
 fn counts(cx: &CallContext<'_>, args: &CallArguments, at: usize, many: usize) -> Result<Vec<i64>> {
     array(cx, args.ptr(at), args.int(many), args.large)
 }
@@ -180,11 +183,11 @@ fn array(cx: &CallContext<'_>, at: u32, many: i64, wide: bool) -> Result<Vec<i64
     let many = count(many)?;
     match usize::try_from(many) {
         Ok(0) => Ok(Vec::new()),
-        // More can never become a type: no memory is taken for it.
+        // A longer array would exceed the type budget, so reject it before allocating.
         Ok(many) if many as u64 <= MAX_NUMBERS => match cx.memory().read_array(at, many, wide) {
-            Err(MpiError::Mpi(_, why)) => error(c::MPI_ERR_ARG, format!("an array: {why}")),
+            Err(MpiError::Mpi(_, why)) => error(c::MPI_ERR_ARG, format!("invalid array: {why}")),
             read => read,
         },
-        _ => error(c::MPI_ERR_NO_MEM, format!("at most {MAX_NUMBERS} blocks are kept, not {many}")),
+        _ => error(c::MPI_ERR_NO_MEM, format!("{many} blocks exceed the limit of {MAX_NUMBERS}")),
     }
 }

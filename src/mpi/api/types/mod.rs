@@ -1,4 +1,5 @@
-//! Datatypes.
+//! Datatype handles, and the handlers that construct, query and pack datatypes.
+//! [`crate::mpi::types`] implements the datatypes themselves.
 
 mod contents;
 mod handles;
@@ -15,7 +16,6 @@ use crate::mpi::error::{MpiError, Result, error};
 use crate::mpi::handles::HandleTable;
 use crate::mpi::types::{BasicType, Datatype, TypeBudget};
 
-/// The calls.
 pub const TABLE: HandlerTable = &[
     ("MPI_Type_contiguous", MpiHandler::Now(make::contiguous)),
     ("MPI_Type_vector", MpiHandler::Now(make::vector)),
@@ -79,27 +79,27 @@ pub const TABLE: HandlerTable = &[
     ("MPI_Win_toint", MpiHandler::Value(same)),
 ];
 
-/// What this section keeps of a rank.
+/// A rank's datatype handles.
 #[derive(Debug)]
 pub struct DatatypeCalls {
     made: HandleTable<TypeEntry>,
-    /// What the program did to predefined types, by their handles.
+    /// Entries for the predefined datatypes that the program has modified, such as by renaming
+    /// them.
     named: BTreeMap<i32, TypeEntry>,
-    /// Handles of types of Fortran, which are as predefined ones: by combiner, precision, range.
+    /// The handles of parameterised Fortran types, by combiner, precision and range. They count as
+    /// predefined.
     f90: BTreeMap<(i32, i32, i32), i32>,
     budget: TypeBudget,
 }
 
-/// What a handle of a datatype names.
 #[derive(Debug)]
 pub struct TypeEntry {
-    /// The type.
     pub datatype: Datatype,
     /// Whether it may be used for communication.
     pub committed: bool,
     /// Whether it must not be freed.
     pub permanent: bool,
-    /// Its name, without a NUL.
+    /// Excludes the terminating NUL.
     pub name: Vec<u8>,
 }
 
@@ -121,7 +121,7 @@ impl TypeEntry {
 }
 
 impl DatatypeCalls {
-    /// What a handle names, for changes; a predefined type has an entry from its first change on.
+    /// Returns the entry of a handle. A predefined datatype gets its entry on first use.
     pub fn entry_mut(&mut self, handle: i32) -> Result<&mut TypeEntry> {
         match BasicType::of(handle).zip(Datatype::predefined(handle)) {
             None => self.made.get_mut(handle).ok_or_else(|| no_type(handle)),
@@ -132,12 +132,12 @@ impl DatatypeCalls {
         }
     }
 
-    /// What a handle names; `None` also for a predefined type that was never changed.
+    /// Returns `None` for an invalid handle, and for a predefined datatype that was never modified.
     pub fn entry(&self, handle: i32) -> Option<&TypeEntry> {
         self.named.get(&handle).or_else(|| self.made.get(handle))
     }
 
-    /// The type of a handle, committed or not.
+    /// Resolves a handle, whether or not the datatype is committed.
     pub fn any(&self, handle: i32) -> Result<Datatype> {
         match Datatype::predefined(handle) {
             Some(datatype) => Ok(datatype),
@@ -148,47 +148,46 @@ impl DatatypeCalls {
         }
     }
 
-    /// The type of a handle, which must be committed.
+    /// Resolves the handle of a datatype that must be committed.
     pub fn committed(&self, handle: i32) -> Result<Datatype> {
         match Datatype::predefined(handle) {
             Some(datatype) => Ok(datatype),
             None => match self.made.get(handle) {
                 Some(entry) if entry.committed => Ok(entry.datatype.clone()),
-                Some(_) => error(c::MPI_ERR_TYPE, format!("{handle:#x} is not committed")),
+                Some(_) => error(c::MPI_ERR_TYPE, format!("datatype {handle:#x} is not committed")),
                 None => Err(no_type(handle)),
             },
         }
     }
 
-    /// A handle for a type.
     fn insert(&mut self, entry: TypeEntry) -> Result<i32> {
         match self.made.insert(entry) {
             Some(handle) => Ok(handle),
-            None => error(c::MPI_ERR_NO_MEM, "there are too many datatypes"),
+            None => error(c::MPI_ERR_NO_MEM, "too many datatypes"),
         }
     }
 }
 
 fn no_type(handle: i32) -> MpiError {
     let why = match handle {
-        c::MPI_DATATYPE_NULL => "MPI_DATATYPE_NULL is no datatype".to_owned(),
-        _ => format!("{handle:#x} is no datatype"),
+        c::MPI_DATATYPE_NULL => "invalid datatype MPI_DATATYPE_NULL".to_owned(),
+        _ => format!("invalid datatype {handle:#x}"),
     };
     MpiError::new(c::MPI_ERR_TYPE, why)
 }
 
-/// The type of a handle, for communication: it must be committed.
+/// Resolves a handle for use in communication, which requires a committed datatype.
 pub fn of(cx: &mut CallContext<'_>, handle: i32) -> Result<Datatype> {
     cx.rank().types.committed(handle)
 }
 
-/// The type of a handle, committed or not.
+/// Resolves a handle, whether or not the datatype is committed.
 pub fn any(cx: &mut CallContext<'_>, handle: i32) -> Result<Datatype> {
     cx.rank().types.any(handle)
 }
 
-/// A handle of a type for a function of the program: the one that it had, or another one if that was
-/// freed while the type was still in use.
+/// Returns a datatype handle to pass to a user-defined operation: the original one, or a temporary
+/// one if the program freed the original while it was in use.
 pub fn lend(cx: &mut CallContext<'_>, had: i32, datatype: &Datatype) -> Result<i32> {
     let types = &mut cx.rank().types;
     match types.any(had) {
@@ -197,22 +196,22 @@ pub fn lend(cx: &mut CallContext<'_>, had: i32, datatype: &Datatype) -> Result<i
     }
 }
 
-/// Ends what [`lend`] began.
+/// Frees the handle from [`lend`] if it was a temporary one.
 pub fn take_back(cx: &mut CallContext<'_>, had: i32, lent: i32) {
     if lent != had {
         cx.rank().types.made.remove(lent);
     }
 }
 
-/// Writes a result where the program wants it.
+/// Writes an output argument, which has 64 bits if `wide` is set and 32 bits otherwise.
 fn put(cx: &CallContext<'_>, at: u32, value: i64, wide: bool) -> Result<()> {
     if at == 0 {
-        return error(c::MPI_ERR_ARG, "a null pointer for a result");
+        return error(c::MPI_ERR_ARG, "an output argument is a null pointer");
     }
     cx.memory().write_array(at, &[value], wide)
 }
 
-/// A handle is a number in C and in Fortran.
+/// Converts between handles and integers, which have the same representation.
 fn same(_cx: &mut CallContext<'_>, args: &CallArguments) -> i64 {
     args.int(0)
 }

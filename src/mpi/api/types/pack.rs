@@ -1,4 +1,4 @@
-//! Packing into buffers of the program.
+//! `MPI_Pack`, `MPI_Unpack` and their external32 variants.
 
 use super::query::number;
 use crate::mpi::constants as c;
@@ -6,7 +6,7 @@ use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::error::{Result, error};
 use crate::mpi::types::Datatype;
 
-/// The only format of the external calls.
+/// The only supported data representation.
 const FORMAT: &[u8] = b"external32";
 
 pub(super) fn pack(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
@@ -59,7 +59,7 @@ pub(super) fn pack_external_size(cx: &mut CallContext<'_>, args: &CallArguments)
     number(cx, args.ptr(3), i64::try_from(size).unwrap_or(i64::MAX), args.large)
 }
 
-/// The type of an argument, and a look at the communicator.
+/// Validates the communicator argument, and resolves the datatype argument.
 fn elements(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
@@ -73,7 +73,7 @@ fn elements(
 fn count(count: i64) -> Result<u64> {
     match u64::try_from(count) {
         Ok(count) => Ok(count),
-        Err(_) => error(c::MPI_ERR_COUNT, format!("{count} is no count")),
+        Err(_) => error(c::MPI_ERR_COUNT, format!("invalid count {count}")),
     }
 }
 
@@ -81,11 +81,11 @@ fn format(cx: &CallContext<'_>, args: &CallArguments) -> Result<()> {
     let named = cx.memory().read_string(args.ptr(0), FORMAT.len())?;
     match named {
         Some(name) if name == FORMAT => Ok(()),
-        _ => error(c::MPI_ERR_ARG, "the only format is \"external32\""),
+        _ => error(c::MPI_ERR_ARG, "unsupported data representation; use \"external32\""),
     }
 }
 
-/// A buffer of packed data, its size, and where the program is in it.
+/// The program's buffer of packed data, with its size and the current position.
 struct PackBuffer {
     buffer: u64,
     size: u64,
@@ -95,7 +95,7 @@ struct PackBuffer {
 }
 
 impl PackBuffer {
-    /// Of three arguments that follow one another.
+    /// Parses three consecutive arguments: the buffer, its size and a pointer to the position.
     fn of(cx: &CallContext<'_>, args: &CallArguments, first: usize, wide: bool) -> Result<Self> {
         let (size, position_at) = (args.int(first + 1), args.ptr(first + 2));
         let position = match wide {
@@ -106,7 +106,7 @@ impl PackBuffer {
             (Ok(size), Ok(position)) if position <= size => {
                 Ok(Self { buffer: u64::from(args.ptr(first)), size, position, position_at, wide })
             }
-            _ => error(c::MPI_ERR_ARG, format!("position {position} in a buffer of {size} bytes")),
+            _ => error(c::MPI_ERR_ARG, format!("invalid position {position} (buffer size {size})")),
         }
     }
 
@@ -114,13 +114,16 @@ impl PackBuffer {
         self.buffer.saturating_add(self.position)
     }
 
-    /// Sees that there are so many more bytes; where they end.
+    /// Checks that `bytes` more bytes fit in the buffer, and returns the position after them.
     fn take(&self, bytes: u64) -> Result<u64> {
         match self.position.checked_add(bytes) {
             Some(end) if end <= self.size => Ok(end),
             _ => {
                 let left = self.size - self.position;
-                error(c::MPI_ERR_TRUNCATE, format!("{bytes} bytes of data, but {left} of buffer"))
+                error(
+                    c::MPI_ERR_TRUNCATE,
+                    format!("the data needs {bytes} bytes, but the buffer has {left} left"),
+                )
             }
         }
     }

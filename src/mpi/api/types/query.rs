@@ -1,4 +1,4 @@
-//! Sizes, bounds and addresses.
+//! Queries of datatype sizes and extents, and address arithmetic.
 
 use super::put;
 use crate::mpi::constants as c;
@@ -48,7 +48,7 @@ fn both(
     number(cx, args.ptr(2), values.1, wide)
 }
 
-/// Writes a number, or that it is too large for its place.
+/// Writes a number, or `MPI_UNDEFINED` if it does not fit the output type.
 pub(super) fn number(cx: &mut CallContext<'_>, at: u32, value: i64, wide: bool) -> Result<()> {
     let fits = wide || i32::try_from(value).is_ok();
     put(cx, at, if fits { value } else { i64::from(c::MPI_UNDEFINED) }, wide)

@@ -1,4 +1,5 @@
-//! The receiver's side of a partitioned message.
+//! The receiving side of a partitioned channel. The sender may partition the message differently,
+//! so arrival is tracked by the sender's partitions.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -20,7 +21,6 @@ use crate::mpi::types::Datatype;
 use super::super::{Restartable, check, status};
 use super::{MAX_PARTS, StartedParts};
 
-/// A receive in parts.
 #[derive(Debug)]
 pub struct PartitionedReceive {
     link: Option<Arc<RoundLink>>,
@@ -28,44 +28,43 @@ pub struct PartitionedReceive {
     round: Mutex<Option<Arc<ReceiveRound>>>,
 }
 
-/// What a round needs to go on by itself.
+/// The state of a channel, which the background task of each start shares.
 #[derive(Debug)]
 struct RoundLink {
     endpoint: Arc<RankEndpoint>,
-    /// The first part.
+    /// The first partition.
     first: MemorySpan,
     parts: u64,
-    /// Whether its bytes lie in memory as they come.
+    /// Whether the datatype is contiguous, so that bytes can be received without unpacking.
     direct: bool,
-    /// From whom: source and tag as the program knows them, and the rank in the world.
+    /// The sender's rank in the communicator.
     source: u32,
     tag: i32,
     world_source: u32,
-    /// Receives the sender's first message.
+    /// The receive of the sender's setup message.
     opening: Arc<RankRequest>,
-    /// What that says.
+    /// The decoded setup message; `None` inside if it was malformed.
     cut: OnceLock<Option<SenderPartitions>>,
 }
 
-/// How the sender cuts what it sends.
 #[derive(Debug, Clone, Copy)]
 struct SenderPartitions {
     channel: u64,
     parts: u64,
-    /// Bytes of each.
+    /// The size of each partition.
     bytes: u64,
 }
 
-/// What was started last.
+/// The latest start of the request.
 #[derive(Debug)]
 struct ReceiveRound {
     request: Arc<RankRequest>,
-    /// Which parts of the sender's have come, by number; known once the channel is.
+    /// Which of the sender's partitions have arrived. Initialised once the setup message is known.
     come: OnceLock<Vec<AtomicBool>>,
 }
 
 impl PartitionedReceive {
-    /// Opens a channel: takes the sender's word of it.
+    /// Opens a channel by posting the receive for its setup message.
     pub fn open(cx: &mut CallContext<'_>, message: check::CheckedReceive, parts: u64) -> Self {
         let endpoint = cx.rank().endpoint.clone();
         let link = message.pattern.and_then(|pattern| {
@@ -117,7 +116,7 @@ impl Restartable for PartitionedReceive {
 
 impl StartedParts for PartitionedReceive {
     fn ready(&self, _cx: &mut CallContext<'_>, _part: u64) -> Result<()> {
-        error(c::MPI_ERR_REQUEST, "the request is no partitioned send")
+        error(c::MPI_ERR_REQUEST, "the request is not a partitioned send")
     }
 
     fn arrived(&self, part: u64) -> Result<bool> {
@@ -131,7 +130,7 @@ impl StartedParts for PartitionedReceive {
         };
         let mine = link.first.bytes();
         if mine == 0 || cut.bytes == 0 {
-            // Nothing of it comes but the end of the message.
+            // An empty partition counts as arrived only when the whole request completes.
             return Ok(false);
         }
         let at = |bytes: u64| usize::try_from(bytes / cut.bytes).unwrap_or(usize::MAX);
@@ -147,7 +146,7 @@ impl StartedParts for PartitionedReceive {
 }
 
 impl RoundLink {
-    /// Receives all parts once.
+    /// Receives all partitions of one start.
     async fn run(&self, round: &ReceiveRound) -> RequestStatus {
         let opened = self.opening.done().await;
         if opened.error != c::MPI_SUCCESS {
@@ -177,7 +176,7 @@ impl RoundLink {
         RequestStatus { source, tag: self.tag, error, bytes: sent, cancelled: false }
     }
 
-    /// Receives one part of the sender's; its error.
+    /// Receives one of the sender's partitions, and returns its error class.
     async fn part(&self, cut: &SenderPartitions, part: u64) -> i32 {
         let pattern = MatchPattern {
             context: PARTS | cut.channel,
@@ -201,7 +200,8 @@ impl RoundLink {
         }
     }
 
-    /// Where a part of the sender's goes, if that is whole elements or bytes in a row.
+    /// Returns the destination of one of the sender's partitions, if it can be received directly:
+    /// either both sides partition alike, or the datatype is contiguous.
     fn span_of(&self, cut: &SenderPartitions, part: u64) -> Option<MemorySpan> {
         let MemorySpan { memory, at, count, datatype } = &self.first;
         if cut.parts == self.parts && cut.bytes == self.first.bytes() {

@@ -1,6 +1,9 @@
-//! Partitioned messages. The first message of a channel tells the receiver how the sender cuts
-//! what it sends; then each part is a message of its own, in a context that only this channel has.
-//! The nth channel that a sender opens to a receiver with a tag is the nth that this opens to it.
+//! Partitioned communication. Each pair of `MPI_Psend_init` and `MPI_Precv_init` forms a channel.
+//!
+//! The sender first sends a setup message with the channel number and the count and size of its
+//! partitions. Setup messages match in order, so the nth send to a rank with a tag pairs with the
+//! nth such receive. Each partition is then a separate message, in a context that is unique to the
+//! channel.
 
 mod incoming;
 mod outgoing;
@@ -17,38 +20,35 @@ use super::finish::array;
 use super::test::in_vain;
 use super::{RequestEntry, Restartable};
 
-/// Most parts of a message.
 const MAX_PARTS: u64 = 100_000;
 
-/// The arguments of both calls.
+/// The positions in `MPI_Psend_init` and `MPI_Precv_init`.
 const PLACES: ArgumentPositions =
     ArgumentPositions { buffer: 0, count: 2, datatype: 3, peer: 4, tag: 5, comm: 6 };
 
-/// The parts of a partitioned request that was started.
+/// The per-partition operations of a partitioned request.
 pub trait StartedParts {
-    /// A part may be sent; only of a send.
+    /// Sends a partition. Fails on a receive request.
     fn ready(&self, cx: &mut CallContext<'_>, part: u64) -> Result<()>;
-    /// Whether a part has come; only of a receive.
+    /// Whether a partition has arrived. Fails on a send request.
     fn arrived(&self, part: u64) -> Result<bool>;
-    /// How many there are.
     fn count(&self) -> u64;
 }
 
-/// How many parts a call names.
 fn parts(args: &CallArguments) -> Result<u64> {
     match u64::try_from(args.i32(1)) {
         Ok(parts) if parts <= MAX_PARTS => Ok(parts),
-        _ => error(c::MPI_ERR_ARG, format!("{} is no count of partitions", args.i32(1))),
+        _ => error(c::MPI_ERR_ARG, format!("invalid number of partitions: {}", args.i32(1))),
     }
 }
 
-/// All elements of a message of so many parts.
+/// Extends the span of the first partition to the whole message.
 fn whole(part: &MemorySpan, parts: u64) -> Result<MemorySpan> {
     match part.count.checked_mul(parts) {
         Some(count) if part.datatype.size().checked_mul(count).is_some() => {
             Ok(MemorySpan { count, ..part.clone() })
         }
-        _ => error(c::MPI_ERR_COUNT, "the message is too long"),
+        _ => error(c::MPI_ERR_COUNT, "the message is too large"),
     }
 }
 
@@ -71,10 +71,10 @@ pub fn receive(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let comm = cx.rank().comm(args.i32(6))?;
     let message = check::incoming(cx, args, PLACES)?;
     if args.i32(4) == c::MPI_ANY_SOURCE {
-        return error(c::MPI_ERR_RANK, "a partitioned receive has one source");
+        return error(c::MPI_ERR_RANK, "MPI_ANY_SOURCE is not allowed in a partitioned receive");
     }
     if args.i32(5) == c::MPI_ANY_TAG {
-        return error(c::MPI_ERR_TAG, "a partitioned receive has one tag");
+        return error(c::MPI_ERR_TAG, "MPI_ANY_TAG is not allowed in a partitioned receive");
     }
     let parts = parts(args)?;
     check::buffer(&whole(&message.span, parts)?, args.i32(3), false)?;
@@ -86,16 +86,16 @@ pub fn receive(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     cx.memory().write_i32(args.ptr(8), handle)
 }
 
-/// The partitioned request of a handle, if it was started or need not be.
+/// Resolves the handle of a partitioned request.
 fn of(cx: &mut CallContext<'_>, handle: i32, started: bool) -> Result<Arc<dyn Restartable>> {
     let held = cx.rank().p2p.request(handle)?;
     let comm = held.comm.clone();
     let why = match &held.entry {
         RequestEntry::Persistent { again, active } if again.parts().is_some() => match active {
-            None if started => "the request was not started",
+            None if started => "the request has not been started",
             _ => return Ok(again.clone()),
         },
-        _ => "the request is no partitioned one",
+        _ => "the request is not a partitioned request",
     };
     cx.rank().p2p.blame = comm;
     error(c::MPI_ERR_REQUEST, why)
@@ -107,7 +107,7 @@ fn ready_each(
     each: impl Iterator<Item = i64> + Clone,
 ) -> Result<()> {
     let again = of(cx, handle, true)?;
-    let Some(parts) = again.parts() else { return Ok(()) };
+    let parts = again.parts().expect("the request was checked to be partitioned");
     for part in each.clone() {
         in_range(part, parts.count())?;
     }
@@ -117,7 +117,7 @@ fn ready_each(
 fn in_range(part: i64, count: u64) -> Result<()> {
     match u64::try_from(part) {
         Ok(part) if part < count => Ok(()),
-        _ => error(c::MPI_ERR_ARG, format!("{part} is no partition of {count}")),
+        _ => error(c::MPI_ERR_ARG, format!("invalid partition {part} of {count}")),
     }
 }
 
@@ -130,9 +130,9 @@ pub fn ready(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 pub fn ready_range(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let (low, high) = (args.int(0), args.int(1));
     if low > high {
-        return error(c::MPI_ERR_ARG, format!("{low} to {high} is no range of partitions"));
+        return error(c::MPI_ERR_ARG, format!("invalid partition range {low} to {high}"));
     }
-    // The first that is out of range ends it.
+    // Validation stops at the first invalid partition, so a huge range is cheap.
     ready_each(cx, args.i32(2), low..=high)
 }
 
@@ -150,7 +150,7 @@ pub async fn arrived(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<(
     }
     let arrived = {
         let again = of(cx, args.i32(0), false)?;
-        let Some(parts) = again.parts() else { return Ok(()) };
+        let parts = again.parts().expect("the request was checked to be partitioned");
         in_range(args.int(1), parts.count())?;
         parts.arrived(args.int(1).cast_unsigned())?
     };

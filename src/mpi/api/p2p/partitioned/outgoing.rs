@@ -1,4 +1,4 @@
-//! The sender's side of a partitioned message.
+//! The sending side of a partitioned channel.
 
 use std::sync::Arc;
 
@@ -18,30 +18,29 @@ use super::super::Restartable;
 use super::super::check;
 use super::StartedParts;
 
-/// A send in parts.
 #[derive(Debug)]
 pub struct PartitionedSend {
     to: Option<u32>,
-    /// The first part.
+    /// The first partition.
     first: MemorySpan,
     parts: u64,
-    /// Of the parts' messages; their tags are their numbers.
+    /// The envelope of the partitions' messages. The tag of each is its partition number.
     envelope: Envelope,
     round: Mutex<Option<SendRound>>,
 }
 
-/// What was started last.
+/// The latest start of the request.
 #[derive(Debug)]
 struct SendRound {
     request: Arc<RankRequest>,
-    /// Which parts are under way, by number.
+    /// The send of each partition that has been marked ready.
     sent: Vec<Option<Arc<RankRequest>>>,
-    /// How many are not.
+    /// The number of partitions that have not been marked ready.
     left: u64,
 }
 
 impl PartitionedSend {
-    /// Opens a channel, and tells the receiver.
+    /// Opens a channel, and sends the setup message to the receiver.
     pub fn open(cx: &mut CallContext<'_>, message: check::CheckedSend, parts: u64) -> Self {
         let rank = cx.rank();
         let channel = rank.p2p.channels;
@@ -90,13 +89,13 @@ impl StartedParts for PartitionedSend {
             Some((round.sent.get_mut(at)?, &mut round.left))
         });
         let Some((slot @ None, left)) = slot else {
-            return error(c::MPI_ERR_ARG, format!("partition {part} is ready already"));
+            return error(c::MPI_ERR_ARG, format!("partition {part} is already marked ready"));
         };
         let offset = i128::from(self.first.datatype.extent())
             * i128::from(self.first.count)
             * i128::from(part);
         let Ok(at) = u64::try_from(i128::from(self.first.at) + offset) else {
-            return error(c::MPI_ERR_BUFFER, format!("partition {part} is not in the memory"));
+            return error(c::MPI_ERR_BUFFER, format!("partition {part} is out of bounds"));
         };
         let span = MemorySpan { at, ..self.first.clone() };
         let tag = i32::try_from(part).unwrap_or(i32::MAX);
@@ -117,7 +116,7 @@ impl StartedParts for PartitionedSend {
     }
 
     fn arrived(&self, _part: u64) -> Result<bool> {
-        error(c::MPI_ERR_REQUEST, "the request is no partitioned receive")
+        error(c::MPI_ERR_REQUEST, "the request is not a partitioned receive")
     }
 
     fn count(&self) -> u64 {
@@ -125,7 +124,7 @@ impl StartedParts for PartitionedSend {
     }
 }
 
-/// Completes a round whose parts are all under way, when they are complete.
+/// Completes the request once the sends of all its partitions have completed.
 fn complete(cx: &mut CallContext<'_>, round: SendRound) {
     let SendRound { request, sent, .. } = round;
     let error = |sent: &Arc<RankRequest>| sent.status().map_or(0, |status| status.error);
