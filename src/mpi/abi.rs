@@ -1,27 +1,26 @@
-//! The functions of the standard, read from the table that the header is made of.
+//! The signatures of the MPI functions, parsed from the tables that also generate `mpi.h`.
 
 use std::sync::OnceLock;
 
-/// The functions of the standard, and those with which programs survive failures.
+/// The functions of the standard, and the fault tolerance extensions (ULFM).
 const TABLES: [&str; 2] =
     [include_str!("../../sdk/c/mpi/functions.tsv"), include_str!("../../sdk/c/mpi/extensions.tsv")];
 
 /// How a parameter or result is passed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PassingMode {
-    /// A signed 32-bit number: `int`, and handles, which are small numbers too.
+    /// A signed 32-bit integer: an `int` or a handle.
     Int,
-    /// An address, in 32 bits without a sign.
+    /// An unsigned 32-bit address.
     Address,
-    /// A difference of addresses, in 32 bits with a sign: `MPI_Aint`.
+    /// A signed 32-bit displacement: `MPI_Aint`.
     Aint,
-    /// A signed 64-bit number: `MPI_Count`, `MPI_Offset`.
+    /// A signed 64-bit integer: `MPI_Count` or `MPI_Offset`.
     Long,
-    /// A `double`; of results only.
+    /// A `double`, which occurs only as a result.
     Double,
 }
 
-/// What a handle is a handle of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum HandleKind {
     Comm,
@@ -37,40 +36,34 @@ pub enum HandleKind {
     Session,
 }
 
-/// One parameter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AbiParameter {
-    /// Its name in the standard.
     pub name: &'static str,
-    /// How it is passed.
     pub pass: PassingMode,
-    /// Of which kind, if it is a handle, and not an address of one.
+    /// Set if the parameter is a handle that is passed by value.
     pub handle: Option<HandleKind>,
 }
 
-/// One function.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AbiFunction {
-    /// Its name, with `_c` if it has one.
+    /// The name, including any `_c` suffix.
     pub name: &'static str,
-    /// Its name without `_c`.
+    /// The name without the `_c` suffix.
     pub base: &'static str,
-    /// Whether its counts are `MPI_Count`, in arrays too.
+    /// Whether this is the large-count variant, whose counts and count arrays are `MPI_Count`.
     pub large: bool,
-    /// How its result is passed.
     pub result: PassingMode,
-    /// Its parameters.
     pub parameters: Vec<AbiParameter>,
 }
 
 impl AbiFunction {
-    /// The place of the first parameter that is a handle of this kind.
+    /// Returns the index of the first parameter that is a handle of this kind.
     pub fn first(&self, kind: HandleKind) -> Option<usize> {
         self.parameters.iter().position(|parameter| parameter.handle == Some(kind))
     }
 }
 
-/// All of them.
+/// Returns all MPI functions.
 pub fn functions() -> &'static [AbiFunction] {
     static ALL: OnceLock<Vec<AbiFunction>> = OnceLock::new();
     ALL.get_or_init(|| {
@@ -91,10 +84,12 @@ pub fn functions() -> &'static [AbiFunction] {
 fn rows(table: &'static str) -> impl Iterator<Item = AbiFunction> {
     let lines = table.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).skip(1);
     lines.map(|line| {
-        let mut fields = line.split('\t');
-        let name = fields.next().unwrap_or_default();
-        let result = type_of(fields.next().unwrap_or_default()).0;
-        let parameters = fields.next().unwrap_or_default().split(';').map(str::trim);
+        let columns: Vec<_> = line.split('\t').collect();
+        let [name, result, parameters] = columns[..] else {
+            panic!("a row of the built-in function table should have three columns: {line}");
+        };
+        let result = type_of(result).0;
+        let parameters = parameters.split(';').map(str::trim);
         let parameters =
             parameters.filter(|text| !text.is_empty() && *text != "void").map(parameter).collect();
         AbiFunction { name, base: name, large: false, result, parameters }
@@ -103,7 +98,7 @@ fn rows(table: &'static str) -> impl Iterator<Item = AbiFunction> {
 
 fn parameter(text: &'static str) -> AbiParameter {
     let array = text.contains('[');
-    let before = text.split('[').next().unwrap_or_default().trim_end();
+    let before = text.split_once('[').map_or(text, |(before, _)| before).trim_end();
     let split = before.rfind([' ', '*']).map_or(0, |at| at + 1);
     let (kind, name) = before.split_at(split);
     let (pass, handle) = match array || text == "..." {
@@ -142,7 +137,10 @@ mod tests {
     use super::*;
 
     fn of(name: &str) -> &'static AbiFunction {
-        functions().iter().find(|function| function.name == name).expect("it is in the table")
+        functions()
+            .iter()
+            .find(|function| function.name == name)
+            .expect("function should be in the table")
     }
 
     #[test]

@@ -1,9 +1,13 @@
-//! Agreement among the ranks of a communicator that have not failed, also while some fail: all that
-//! survive get the same value.
+//! Fault-tolerant agreement, as `MPIX_Comm_agree` and `MPIX_Comm_shrink` of ULFM require: all
+//! surviving ranks of a communicator return the same value, even if ranks fail meanwhile.
 //!
-//! The first rank that is not known to have failed coordinates: it takes a contribution from each
-//! other one, decides, and tells all. If it fails in between, the next one takes over. A rank that
-//! knows a decision already answers with it.
+//! This is consensus with a rotating coordinator, which relies on the engine to report failed
+//! ranks. The lowest rank that is not known to have failed collects a contribution from every other
+//! rank, decides, and sends the decision to all. If it fails, the next rank takes over.
+//!
+//! A rank that has returned a decision keeps sending it in place of its contribution, until it
+//! completes the next agreement. A new coordinator waits for every surviving rank and adopts such a
+//! decision, so it never contradicts one that a survivor has returned.
 
 use std::sync::Arc;
 
@@ -19,27 +23,26 @@ use super::engine::{
 };
 use super::error::{MpiError, Result, error};
 
-/// The kinds of messages, by their tags: a contribution, a decision, and a question that ranks with
-/// a decision answer with it.
+/// The message kinds, in the low two bits of the tag: a contribution, a decision, and a new
+/// coordinator's query for an earlier decision.
 const GIVEN: i32 = 0;
 const DECIDED: i32 = 1;
 const ASKED: i32 = 2;
-/// Longest message, in bytes: a set of ranks.
+/// The size limit of a message, which is mostly a list of ranks.
 const LONGEST: u64 = 64 << 10;
 
-/// What is agreed on.
+/// A rank's contribution, or the decision.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AgreedValue {
-    /// The flags of all, combined by and.
+    /// The bitwise AND of all flags.
     pub flag: i32,
-    /// A number that nobody else draws: a context for a new communicator.
+    /// A unique context for a new communicator.
     pub context: u64,
-    /// Ranks of the world that have failed: those that any of them knew of.
+    /// The world ranks that any participant knew to have failed.
     pub failed: Vec<u32>,
 }
 
-/// What a communicator keeps of its agreements: their number, and the task that answers for the
-/// last one.
+/// The number of agreements on a communicator, and the task that serves the latest decision.
 #[derive(Debug, Default)]
 pub struct PastAgreements(Mutex<(u32, Option<AbortHandle>)>);
 
@@ -51,21 +54,21 @@ impl Drop for PastAgreements {
     }
 }
 
-/// One rank's part in one agreement.
+/// One rank's state in one agreement.
 struct AgreementPart {
     endpoint: Arc<RankEndpoint>,
     comm: Arc<Communicator>,
     number: u32,
 }
 
-/// Agrees. Every rank of the communicator that has not failed must call this.
+/// Runs an agreement. Every surviving rank of the communicator must call this.
 pub async fn agree(
     endpoint: Arc<RankEndpoint>,
     comm: Arc<Communicator>,
     mine: AgreedValue,
 ) -> Result<AgreedValue> {
     if comm.remote.is_some() {
-        return error(c::MPI_ERR_COMM, "an intercommunicator cannot agree");
+        return error(c::MPI_ERR_COMM, "agreement is not supported on intercommunicators");
     }
     let number = {
         let mut past = comm.agreements.0.lock();
@@ -76,7 +79,7 @@ pub async fn agree(
     let value = part.run(mine).await?;
     let (endpoint, comm) = (part.endpoint.clone(), part.comm.clone());
     let answers = endpoint.spawn(part.answer(value.clone()));
-    // All who take part in this agreement have completed the one before.
+    // Every participant in this agreement has completed the previous one.
     if let Some(before) = comm.agreements.0.lock().1.replace(answers) {
         before.abort();
     }
@@ -85,14 +88,11 @@ pub async fn agree(
 
 impl AgreementPart {
     async fn run(&self, mine: AgreedValue) -> Result<AgreedValue> {
-        let size = self.comm.group.size();
         let mut lost: Vec<u32> = Vec::new();
         loop {
             let failed = self.endpoint.failed();
-            let world = |rank: u32| self.comm.group.world_rank(rank).unwrap_or(u32::MAX);
-            let gone = |rank: u32| lost.contains(&rank) || failed.contains(&world(rank));
-            let first = (0..size).find(|rank| *rank == self.comm.rank || !gone(*rank));
-            let first = first.unwrap_or(self.comm.rank);
+            let gone = |rank: u32| lost.contains(&rank) || failed.contains(&self.world_rank(rank));
+            let first = (0..self.comm.rank).find(|rank| !gone(*rank)).unwrap_or(self.comm.rank);
             if first == self.comm.rank {
                 return self.coordinate(mine, &lost).await;
             }
@@ -109,12 +109,12 @@ impl AgreementPart {
         let (mut value, mut decided) = (mine, None);
         let others: Vec<u32> = (0..size).filter(|rank| *rank != self.comm.rank).collect();
         let mut told = Vec::new();
-        // Another one may have decided before it failed, and told some.
+        // An earlier coordinator may have sent its decision to some ranks before it failed.
         if self.comm.rank > 0 {
             others.iter().for_each(|rank| self.send(*rank, ASKED, &AgreedValue::default()));
         }
         for rank in others {
-            let world = self.comm.group.world_rank(rank).unwrap_or(u32::MAX);
+            let world = self.world_rank(rank);
             let given = match lost.contains(&rank) || self.endpoint.failed().contains(&world) {
                 true => None,
                 false => self.receive(rank, GIVEN).await.ok(),
@@ -124,7 +124,7 @@ impl AgreementPart {
                 continue;
             };
             told.push(rank);
-            // A contribution names no context; a decision that was heard before does.
+            // A contribution has no context, so this is an earlier coordinator's decision.
             if given.context != 0 {
                 decided = Some(given);
                 continue;
@@ -139,8 +139,8 @@ impl AgreementPart {
         Ok(value)
     }
 
-    /// Answers ranks that did not get the decision, because the rank that made it failed: those
-    /// that send their contribution here, and those that gather contributions again.
+    /// Sends the decision to ranks that missed it because the coordinator failed: those that send
+    /// their contribution here, and new coordinators that query this rank.
     async fn answer(self, value: AgreedValue) {
         let size = self.comm.group.size();
         let others = (0..size).filter(|rank| *rank != self.comm.rank);
@@ -160,6 +160,10 @@ impl AgreementPart {
         futures_util::future::join_all(answers).await;
     }
 
+    fn world_rank(&self, rank: u32) -> u32 {
+        self.comm.group.world_rank(rank).expect("participants are members of the group")
+    }
+
     fn pattern(&self, rank: u32, step: i32) -> MatchPattern {
         MatchPattern {
             context: self.comm.context | AGREEMENTS,
@@ -174,7 +178,7 @@ impl AgreementPart {
     }
 
     fn send(&self, rank: u32, step: i32, value: &AgreedValue) {
-        let Some(to) = self.comm.group.world_rank(rank) else { return };
+        let to = self.world_rank(rank);
         let context = self.comm.context | AGREEMENTS;
         let envelope = Envelope { context, source: self.comm.rank, tag: self.tag(step) };
         self.endpoint.send(
@@ -191,13 +195,15 @@ impl AgreementPart {
         let status = posted.request.done().await;
         match (status.error, posted.request.take_bytes().and_then(|bytes| decode(&bytes))) {
             (c::MPI_SUCCESS, Some(value)) => Ok(value),
-            (c::MPI_SUCCESS, None) => error(c::MPI_ERR_INTERN, "a message of an agreement is none"),
-            (class, _) => Err(MpiError::new(class, "a rank failed in an agreement")),
+            (c::MPI_SUCCESS, None) => {
+                error(c::MPI_ERR_INTERN, "received a malformed agreement message")
+            }
+            (class, _) => Err(MpiError::new(class, "a rank failed during the agreement")),
         }
     }
 }
 
-/// A receive that is withdrawn when nobody waits for it any more.
+/// Cancels a receive that is still pending when it is dropped.
 struct PostedGuard {
     endpoint: Arc<RankEndpoint>,
     request: Arc<RankRequest>,
@@ -261,7 +267,7 @@ mod tests {
         }
     }
 
-    /// The first rank fails when it has told only one of the others.
+    /// The coordinator fails after sending its decision to only one rank.
     #[tokio::test]
     async fn all_get_what_was_decided_by_one_that_failed() {
         let members = members(4);

@@ -1,52 +1,47 @@
-//! Attributes: what programs and libraries keep with communicators, datatypes and windows.
+//! Attribute caching: values that a program attaches to communicators, datatypes and windows.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Number of the first key that is made; those of the standard are below.
+/// The first keyval that a program can create. Lower ones are predefined.
 const FIRST: i32 = 0x1001;
-/// Most keys of a rank at once.
+/// The maximum number of live keys per rank.
 const MOST_KEYS: usize = 1 << 16;
-/// Most attributes of one object.
+/// The maximum number of attributes per object.
 pub const MOST_ATTRIBUTES: usize = 1 << 16;
 
-/// What a key is for.
+/// The kind of object that a key applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AttributeOwner {
-    /// Communicators.
     Comm,
-    /// Datatypes.
     Type,
-    /// Windows.
     Win,
 }
 
-/// A key. Functions are places in the program's table.
+/// An attribute key. Its callbacks are indices into the program's function table.
 #[derive(Debug, PartialEq, Eq)]
 pub struct AttributeKey {
-    /// Its number.
+    /// The keyval that the program sees.
     pub number: i32,
-    /// What it is for.
     pub owner: AttributeOwner,
-    /// Called when its object is duplicated.
+    /// Called when the object is duplicated.
     pub copy: u32,
-    /// Called when the attribute goes.
+    /// Called when the attribute is deleted.
     pub delete: u32,
-    /// Given to both.
+    /// The `extra_state` argument of both callbacks.
     pub extra: u32,
 }
 
-/// The attributes of one object, as they were set.
+/// The attributes of one object, in the order in which they were set.
 #[derive(Debug, Default)]
 pub struct AttributeValues(Vec<(Arc<AttributeKey>, u32)>);
 
 impl AttributeValues {
-    /// The one of a key.
     pub fn get(&self, number: i32) -> Option<(Arc<AttributeKey>, u32)> {
         self.0.iter().find(|(key, _)| key.number == number).cloned()
     }
 
-    /// Sets one; it counts as the last one set. `false` when there are too many.
+    /// Sets an attribute and moves it to the end of the order. Returns `false` at the limit.
     pub fn set(&mut self, key: Arc<AttributeKey>, value: u32) -> bool {
         self.remove(key.number);
         if self.0.len() >= MOST_ATTRIBUTES {
@@ -56,23 +51,22 @@ impl AttributeValues {
         true
     }
 
-    /// Takes one away.
     pub fn remove(&mut self, number: i32) {
         self.0.retain(|(key, _)| key.number != number);
     }
 
-    /// The last one set.
+    /// Returns the attribute that was set most recently.
     pub fn last(&self) -> Option<(Arc<AttributeKey>, u32)> {
         self.0.last().cloned()
     }
 
-    /// All, the first one set first.
+    /// Returns all attributes, oldest first.
     pub fn all(&self) -> Vec<(Arc<AttributeKey>, u32)> {
         self.0.clone()
     }
 }
 
-/// The keys of a rank. A key that is freed lives on while attributes have it.
+/// The keys of a rank. A freed key stays valid while an attribute uses it.
 #[derive(Debug)]
 pub struct AttributeKeys {
     next: i32,
@@ -98,7 +92,7 @@ impl Default for AttributeKeys {
 }
 
 impl AttributeKeys {
-    /// Makes one: its number; `None` when there are too many.
+    /// Creates a key and returns its keyval, or `None` at the limit.
     pub fn create(
         &mut self,
         owner: AttributeOwner,
@@ -119,14 +113,15 @@ impl AttributeKeys {
         Some(number)
     }
 
-    /// The one of a number.
+    /// Returns the key, if it is valid for this kind of object.
     pub fn find(&self, owner: AttributeOwner, number: i32) -> Option<Arc<AttributeKey>> {
         let known = self.known.get(&number)?;
         (known.key.owner == owner && known.lives()).then(|| known.key.clone())
     }
 
-    /// Frees one; whether there was one ever. Numbers do not come again, so one that is freed once
-    /// more, by a copy of its number, does no harm: programs do that, and other MPIs let it pass.
+    /// Frees a key, and returns `false` if the keyval is invalid. Keyvals are never reused, so
+    /// freeing one twice is harmless. Some programs do that, and other MPI implementations allow
+    /// it.
     pub fn free(&mut self, owner: AttributeOwner, number: i32) -> bool {
         let Some(known) = self.known.get_mut(&number) else {
             return (FIRST..self.next).contains(&number);

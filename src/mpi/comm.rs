@@ -1,4 +1,4 @@
-//! Communicators, as one rank holds them.
+//! A rank's view of a communicator.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -12,75 +12,68 @@ use super::group::{GroupComparison, ProcessGroup};
 use super::hints::InfoHints;
 use super::topology::{Neighbours, Topology};
 
-/// What happens on an error.
+/// An error handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Errhandler {
-    /// The job ends.
+    /// `MPI_ERRORS_ARE_FATAL`: aborts the job.
     Fatal,
-    /// The processes of the communicator end; here that is the job.
+    /// `MPI_ERRORS_ABORT`: aborts the communicator's processes, which here also aborts the job.
     Abort,
-    /// The call returns its code.
+    /// `MPI_ERRORS_RETURN`: returns the error code.
     Return,
-    /// A function of the program, by its place in the table, and the handle that it was set by.
+    /// A user-defined handler: its index in the function table, and its handle.
     Guest(u32, i32),
 }
 
-/// A communicator. Its own messages are in `context`, those of its collectives in `context + 1`.
+/// A communicator. Point-to-point messages use `context`, and collectives use `context + 1`.
 #[derive(Debug)]
 pub struct Communicator {
-    /// The same on all its ranks, and on no other communicator; even.
+    /// An even number that is the same on all members and unique to this communicator.
     pub context: u64,
-    /// Its group; the local one of an intercommunicator.
+    /// For an intercommunicator, the local group.
     pub group: ProcessGroup,
-    /// This process's rank in that.
+    /// This process's rank in `group`.
     pub rank: u32,
     /// The remote group of an intercommunicator.
     pub remote: Option<ProcessGroup>,
-    /// The session that it comes from, by its handle; 0 if from none.
+    /// The handle of the session that it derives from, or 0.
     pub session: i32,
-    /// How its ranks are laid out.
     pub topology: Option<Arc<Topology>>,
-    /// Of one that is not complete yet: what it becomes.
+    /// Set in the placeholder that `MPI_Comm_idup` returns, and filled when the call completes.
     pub becomes: Option<Arc<OnceLock<Arc<Communicator>>>>,
-    /// Collectives begun: all ranks begin them in the same order.
+    /// The number of collectives started. All ranks start them in the same order.
     begun: AtomicU32,
-    /// Where its ranks are, once that was asked for.
+    /// Which nodes the ranks are on. Computed on first use.
     pub layout: OnceLock<GroupLayout>,
-    /// Agreements of its ranks.
     pub agreements: PastAgreements,
-    /// What may change.
     pub state: Mutex<CommunicatorState>,
 }
 
-/// What may change of a communicator.
+/// The mutable properties of a communicator.
 #[derive(Debug)]
 pub struct CommunicatorState {
-    /// Its name.
     pub name: Vec<u8>,
-    /// What happens on an error.
     pub errhandler: Errhandler,
-    /// Attributes that it caches, by key.
     pub attributes: AttributeValues,
-    /// Hints.
     pub info: InfoHints,
 }
 
-/// How two communicators are alike.
+/// The result of `MPI_Comm_compare`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CommComparison {
-    /// They are one.
+    /// They are the same communicator.
     Identical,
     /// Their groups have the same members in the same order.
     Congruent,
-    /// Their groups have the same members.
+    /// Their groups have the same members in a different order.
     Similar,
-    /// Neither.
     Unequal,
 }
 
 impl Communicator {
-    /// A communicator of this group. An error of it ends the job until told otherwise.
+    /// Creates a communicator whose error handler is `MPI_ERRORS_ARE_FATAL`.
     pub fn new(context: u64, group: ProcessGroup, rank: u32, remote: Option<ProcessGroup>) -> Self {
+        debug_assert!(rank < group.size(), "a process must be a member of its communicator");
         let state = CommunicatorState {
             name: Vec::new(),
             errhandler: Errhandler::Fatal,
@@ -102,33 +95,30 @@ impl Communicator {
         }
     }
 
-    /// The same, laid out like this.
     pub fn laid_out(mut self, topology: Topology) -> Self {
         self.topology = Some(Arc::new(topology));
         self
     }
 
-    /// The group that ranks in its calls name: the remote one of an intercommunicator.
+    /// Returns the group that rank arguments refer to: for an intercommunicator, the remote group.
     pub fn peers(&self) -> &ProcessGroup {
         self.remote.as_ref().unwrap_or(&self.group)
     }
 
-    /// The context of its collectives.
     pub fn collective(&self) -> u64 {
         self.context + 1
     }
 
-    /// Begins a collective: the tag of its messages.
+    /// Starts a collective and returns the tag for its messages.
     pub fn begin(&self) -> i32 {
         (self.begun.fetch_add(1, Ordering::Relaxed) & 0x3fff_ffff).cast_signed()
     }
 
-    /// This rank's neighbours in its topology, if it has one.
+    /// Returns this rank's neighbours, if the communicator has a topology.
     pub fn neighbours(&self) -> Option<Neighbours> {
         self.topology.as_ref().map(|topology| topology.neighbours(self.rank))
     }
 
-    /// How alike they are.
     pub fn compare(&self, other: &Self) -> CommComparison {
         if self.context == other.context && self.group == other.group {
             return CommComparison::Identical;

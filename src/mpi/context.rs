@@ -1,4 +1,4 @@
-//! A call of MPI while it is made: the instance that makes it, and its rank.
+//! The context of an MPI call in progress: the calling instance, its rank and its memory.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -17,55 +17,56 @@ use crate::coop::yield_now;
 use crate::instance::host::{guest, heap, waits};
 use crate::instance::{GuestStop, GuestThread, InstanceState, SeatedRank, do_not_linger};
 
-/// Most arguments of a function of the standard.
+/// An upper bound on the number of arguments of an MPI function.
 const MOST: usize = 16;
 
-/// The arguments of a call: numbers as the program gave them, whatever their width.
+/// The arguments of a call, each widened to 64 bits.
 #[derive(Debug, Clone, Copy)]
 pub struct CallArguments {
     values: [i64; MOST],
-    /// Whether counts are `MPI_Count`, in arrays too.
+    /// Whether this is the large-count variant, whose counts and count arrays are `MPI_Count`.
     pub large: bool,
-    /// The function's name, with `_c` if it has one.
+    /// The function's name, including any `_c` suffix.
     pub name: &'static str,
 }
 
 impl CallArguments {
-    /// Of these values.
     pub fn new(name: &'static str, large: bool, given: impl Iterator<Item = i64>) -> Self {
         let mut values = [0; MOST];
         values.iter_mut().zip(given).for_each(|(place, value)| *place = value);
         Self { values, large, name }
     }
 
-    /// A number: an `int`, `MPI_Count`, `MPI_Aint` or `MPI_Offset`.
+    /// Returns an `int`, `MPI_Count`, `MPI_Aint` or `MPI_Offset` argument.
     pub fn int(&self, at: usize) -> i64 {
-        self.values.get(at).copied().unwrap_or(0)
+        self.values[at]
     }
 
-    /// An `int`, or a handle.
-    #[allow(clippy::cast_possible_truncation, reason = "the program gave 32 bits")]
+    /// Returns an `int` or handle argument.
+    #[allow(clippy::cast_possible_truncation, reason = "the program passed 32 bits")]
     pub fn i32(&self, at: usize) -> i32 {
         self.int(at) as i32
     }
 
-    /// An address.
+    /// Returns a pointer argument.
     pub fn ptr(&self, at: usize) -> u32 {
         self.i32(at).cast_unsigned()
     }
 }
 
-/// What the handler of an MPI call acts on: the instance, its rank and its memory.
+/// What the handler of an MPI call acts on.
 pub struct CallContext<'a> {
     caller: Caller<'a, InstanceState>,
+    /// Taken from the instance for the duration of the call, and returned to it while a callback or
+    /// another guest thread runs.
     rank: Option<Box<MpiRank>>,
     memory: RankMemory,
-    /// The function's name.
+    /// The name of the MPI function.
     call: &'static str,
 }
 
 impl<'a> CallContext<'a> {
-    /// Begins a call: takes the rank out of the instance.
+    /// Starts a call. A program that was not launched as a job becomes a singleton world.
     pub fn begin(mut caller: Caller<'a, InstanceState>, call: &'static str) -> Result<Self> {
         let memory = RankMemory::new(heap::door(&mut caller)?);
         let mut rank = match caller.data_mut().mpi.take().map(|rank| rank.downcast::<MpiRank>()) {
@@ -75,12 +76,11 @@ impl<'a> CallContext<'a> {
                 Box::new(MpiRank::new(RankEndpoint::alone(control, control_runtime.clone())))
             }
         };
-        rank.endpoint.has_memory(&memory);
         rank.turn.begins();
         Ok(Self { caller, rank: Some(rank), memory, call })
     }
 
-    /// Ends it: returns the rank to the instance.
+    /// Finishes the call and returns the rank to the instance.
     pub fn end(mut self) -> Caller<'a, InstanceState> {
         if let Some(rank) = &mut self.rank {
             rank.turn.ends(&self.caller.data().workers);
@@ -89,20 +89,17 @@ impl<'a> CallContext<'a> {
         self.caller
     }
 
-    /// The rank.
-    ///
-    /// # Panics
-    /// Never: it is away only while the program is called back, or other threads have their turn.
+    /// Returns the calling rank.
     pub fn rank(&mut self) -> &mut MpiRank {
-        self.rank.as_mut().unwrap_or_else(|| unreachable!("it is here while a call is made"))
+        self.rank.as_mut().expect("the context holds the rank while a handler runs")
     }
 
-    /// The program's memory.
     pub fn memory(&self) -> &RankMemory {
         &self.memory
     }
 
-    /// Polls a future, and spins for a moment if it is worth it. `None` if that was too short.
+    /// Polls a future once, then busy-polls it if that is allowed. Returns `None` if it is still
+    /// pending.
     pub fn spin<F: Future>(&self, what: F) -> Option<F::Output> {
         let mut what = std::pin::pin!(what);
         let mut look = || what.as_mut().poll(&mut Context::from_waker(Waker::noop()));
@@ -116,7 +113,8 @@ impl<'a> CallContext<'a> {
         }
     }
 
-    /// A thread that spins keeps the rank, and its worker. It does so only if no other may need either.
+    /// A thread that busy-polls holds the rank and its worker, so it may do so only if no other
+    /// thread can need either.
     fn may_spin(&self, rank: &MpiRank) -> bool {
         let is_free = self.caller.data().thread.as_ref().is_none_or(|thread| {
             match rank.env.threads == c::MPI_THREAD_MULTIPLE || rank.env.sessions.any() {
@@ -127,12 +125,12 @@ impl<'a> CallContext<'a> {
         is_free && rank.endpoint.may_spin()
     }
 
-    /// Which thread makes the call; `None` in a program without threads.
+    /// Returns the id of the calling thread, or `None` in a program without threads.
     pub fn thread(&self) -> Option<u32> {
         self.caller.data().thread.as_ref().map(|thread| thread.id)
     }
 
-    /// Begins to receive, and spins for the message from the first moment on.
+    /// Starts a blocking receive, and busy-polls for its message if that is allowed.
     pub fn expect(&mut self, pattern: MatchPattern, target: SendTarget) -> Arc<RankRequest> {
         let endpoint = self.rank().endpoint.clone();
         if !self.rank.as_ref().is_some_and(|rank| self.may_spin(rank)) {
@@ -142,7 +140,7 @@ impl<'a> CallContext<'a> {
         endpoint.expect(pattern, target)
     }
 
-    /// Waits for something; the call's slot is free meanwhile.
+    /// Waits for a future: busy-polls first, then suspends the call and releases its run permit.
     pub async fn wait<F: Future + Send>(&mut self, what: F) -> F::Output
     where
         F::Output: Send,
@@ -158,7 +156,7 @@ impl<'a> CallContext<'a> {
             }
             _ => return self.away(what).await,
         };
-        // Operations of the program that collectives ask for are called meanwhile.
+        // While waiting, run the user-defined operations that collectives request.
         loop {
             let either = std::future::poll_fn(|context| match what.as_mut().poll(context) {
                 Poll::Ready(done) => Poll::Ready(Ok(done)),
@@ -171,7 +169,7 @@ impl<'a> CallContext<'a> {
         }
     }
 
-    /// Waits without spinning, and shows meanwhile in which call.
+    /// Waits without busy-polling, and records which MPI function the rank is blocked in.
     async fn away<F: Future + Send>(&mut self, what: F) -> F::Output
     where
         F::Output: Send,
@@ -189,7 +187,7 @@ impl<'a> CallContext<'a> {
         done
     }
 
-    /// A test has found nothing: other ranks and threads run.
+    /// Lets other ranks and threads run after a test or probe has found nothing.
     pub async fn tested_in_vain(&mut self) {
         let has_threads = self.thread().is_some();
         let rank = self.rank();
@@ -204,9 +202,11 @@ impl<'a> CallContext<'a> {
         self.take();
     }
 
-    /// A rank that this one woke comes next on this worker, unless another thread goes on there.
+    /// Prepares to sleep. A rank that this one woke runs next on this worker, unless another thread
+    /// of this rank will continue here.
     fn gives_way(&self) {
-        // Ranks of one node sleep when they share a core, so that they come to share a worker.
+        // Ranks of a single-node job sleep when they share a core, so that they end up sharing a
+        // worker too.
         if self.rank.as_ref().is_some_and(|rank| !rank.endpoint.is_spread()) {
             do_not_linger();
         }
@@ -223,26 +223,28 @@ impl<'a> CallContext<'a> {
         }
     }
 
-    /// Calls a function of the program by its place in the table. It may call MPI itself. `result`
-    /// says whether it returns an `int`.
+    /// Calls a guest function by its index in the function table. The callback may itself call MPI.
+    /// Set `returns_int` if it has a result.
     pub async fn call(&mut self, function: u32, args: &[Val], result: bool) -> Result<Option<i32>> {
         let table = guest::export(&mut self.caller, "__indirect_function_table");
         let found = match table {
             Some(Extern::Table(table)) => table.get(&mut self.caller, u64::from(function)),
             _ => {
-                let why = "a callback needs the module to export its function table: link it with \
-                           --export-table, as faasm-mpicc does";
+                let why = "failed to run a callback: the module does not export its function \
+                           table; link it with --export-table, as faasm-mpicc does";
                 return Err(end(why));
             }
         };
         let Some(Ref::Func(Some(function))) = found else {
-            return Err(end("a callback is no function of the module"));
+            return Err(end(
+                "failed to run a callback: the pointer is not a function of the module",
+            ));
         };
         self.put_back();
         let (args, fits) = fitted(args, function.ty(&self.caller).params().len());
         if !fits {
             self.take();
-            return Err(end("a callback is a function of another type"));
+            return Err(end("failed to run a callback: the function has the wrong signature"));
         }
         let mut results = [Val::I32(0)];
         let results = if result { &mut results[..] } else { &mut [] };
@@ -252,7 +254,7 @@ impl<'a> CallContext<'a> {
         Ok(results.first().and_then(Val::i32))
     }
 
-    /// Allocates memory of the program; `None` when it has none left.
+    /// Allocates guest memory. Returns `None` if the guest is out of memory.
     pub async fn malloc(&mut self, len: u32) -> Result<Option<u32>> {
         self.put_back();
         let made = heap::malloc(&mut self.caller, len).await;
@@ -260,12 +262,15 @@ impl<'a> CallContext<'a> {
         match made? {
             Ok(0) => Ok(None),
             Ok(pointer) => Ok(Some(pointer)),
-            Err(_) => Err(end("this call needs the module to export `malloc`: link it with \
-                               --export=malloc, as faasm-mpicc does")),
+            Err(_) => {
+                let why = "failed to allocate guest memory: the module does not export `malloc`; \
+                           link it with --export=malloc, as faasm-mpicc does";
+                Err(end(why))
+            }
         }
     }
 
-    /// Returns such memory.
+    /// Frees memory that [`Self::malloc`] returned.
     pub async fn free(&mut self, pointer: u32) -> Result<()> {
         self.put_back();
         let freed = heap::free(&mut self.caller, pointer).await;
@@ -273,13 +278,13 @@ impl<'a> CallContext<'a> {
         Ok(freed?)
     }
 
-    /// The instance's own data, for its log, name and arguments.
+    /// Returns the instance's state, which has its log, name and arguments.
     pub fn state(&mut self) -> &mut InstanceState {
         self.caller.data_mut()
     }
 
-    /// Writes a string with its NUL, and its length without that, where the standard has a buffer
-    /// of `most` bytes.
+    /// Writes a NUL-terminated string to a buffer of `capacity` bytes at `at`, and its length
+    /// without the NUL to `len_at`.
     pub fn write_text(&self, at: u32, len_at: u32, text: &[u8], most: i32) -> Result<()> {
         let most = usize::try_from(most).unwrap_or(0);
         let len = text.len().min(most.saturating_sub(1));
@@ -287,7 +292,7 @@ impl<'a> CallContext<'a> {
         self.memory.write_i32(len_at, i32::try_from(len).unwrap_or(0))
     }
 
-    /// The job ends with this exit code, for a reason that goes to the log.
+    /// Aborts the job with this exit code, and writes the reason to the rank's log.
     pub fn abort(&mut self, code: i32, why: &str) -> MpiError {
         let line = format!("{why}\n");
         self.rank().endpoint.abort(code, why);
@@ -297,7 +302,7 @@ impl<'a> CallContext<'a> {
         }
     }
 
-    /// The rank ends with this exit code.
+    /// Returns an error that makes the rank exit with this code.
     pub fn exit(code: i32) -> MpiError {
         MpiError::End(wasmtime::Error::new(GuestStop::Exit(code)))
     }
@@ -313,13 +318,13 @@ impl<'a> CallContext<'a> {
         if let Some(Ok(rank)) = rank {
             self.rank = Some(rank);
         }
-        // The program may have more memory now.
+        // The guest's memory may have grown in the meantime.
         drop(heap::door(&mut self.caller));
     }
 }
 
-/// The arguments for a function of so many parameters. A variadic function has one more, for what
-/// comes after those that it names; nothing does.
+/// Returns the arguments for a function with this many parameters, and whether they fit. A variadic
+/// function has one extra parameter for its variable arguments, of which there are none.
 fn fitted(args: &[Val], parameters: usize) -> (Vec<Val>, bool) {
     let mut args = args.to_vec();
     if parameters == args.len() + 1 {
@@ -329,13 +334,13 @@ fn fitted(args: &[Val], parameters: usize) -> (Vec<Val>, bool) {
     (args, fits)
 }
 
-/// The rank ends for this reason.
+/// Returns an error that terminates the rank for this reason.
 pub fn end(why: &str) -> MpiError {
     let detail = crate::errno::CallError::new(crate::errno::Errno::Failed, why);
     MpiError::End(wasmtime::Error::new(GuestStop::Fail(detail)))
 }
 
-/// A rank for an instance: what its job is given.
+/// Creates the MPI state for an instance that runs as a rank of a job.
 pub fn seat(endpoint: Arc<RankEndpoint>) -> Box<dyn std::any::Any + Send + Sync> {
     let node = endpoint.node_of(endpoint.rank());
     let here = (0..endpoint.size()).filter(|rank| endpoint.node_of(*rank) == node).count();

@@ -1,21 +1,20 @@
-//! Contexts that do not belong to a communicator. Their upper bits say what they are for, so
-//! messages of different kinds never match, whatever tags a program chooses.
+//! Contexts for internal messages. Their top bits identify the kind of message, so messages of
+//! different kinds never match, whatever tags a program uses.
 
-/// The first of these bits; they are 0 in contexts of communicators.
+/// The position of the kind bits, which are 0 in the context of a communicator.
 pub const BEGIN: u32 = 61;
 
-/// Agreements of a communicator: they go on when it was revoked.
+/// Fault-tolerant agreements, which still work after their communicator is revoked.
 pub const AGREEMENTS: u64 = 1 << BEGIN;
-/// Leaders of two groups who meet under a tag of the program.
+/// Exchanges between the leaders of two groups, under a tag that the program chose.
 pub const LEADERS: u64 = 2 << BEGIN;
-/// Members of a group who meet under a tag of the program.
+/// Exchanges between the members of a group, under a tag that the program chose.
 pub const MEMBERS: u64 = 4 << BEGIN;
-/// With one of the last two: who meet under a name, without any communicator.
+/// Combined with `LEADERS` or `MEMBERS`: an exchange under a string tag, without a communicator.
 pub const NAMED: u64 = 1 << BEGIN;
-/// First messages of partitioned ones.
+/// The setup messages of partitioned sends.
 pub const OPENINGS: u64 = 6 << BEGIN;
-/// Parts of those, with the number of the sender's channel; the source is the sender's rank in the
-/// world.
+/// Partitions, combined with the sender's channel number. Their source is a world rank.
 pub const PARTS: u64 = 7 << BEGIN;
 
 #[cfg(test)]

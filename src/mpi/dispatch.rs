@@ -1,5 +1,11 @@
-//! Connects the imports of a program to the functions that serve them, and treats errors as the
-//! standard says. All `MPI_` and `PMPI_` names are imports; none is ever missing.
+//! Links the MPI imports to their handlers, and passes errors to the program's error handler.
+//!
+//! Every `MPI_` and `PMPI_` function is linked. One without a handler fails when it is called. A
+//! call takes the first of these paths that can complete it:
+//!
+//! 1. The fast path for short messages, which needs no [`CallContext`].
+//! 2. `try_complete`, which runs the handler synchronously and allocates no future.
+//! 3. `complete_async`, which may suspend the rank.
 
 use std::collections::HashMap;
 use std::pin::Pin;
@@ -17,31 +23,31 @@ use super::engine::{RankRequest, RequestStatus};
 use super::error::{MpiError, Result};
 use crate::instance::InstanceState;
 
-/// A call of the standard.
+/// The implementation of an MPI function.
 #[derive(Clone, Copy)]
 pub enum MpiHandler {
-    /// A call that neither waits nor calls functions of the program.
+    /// Neither blocks nor calls back into the program.
     Now(fn(&mut CallContext<'_>, &CallArguments) -> Result<()>),
-    /// A call that may do both.
+    /// May block or call back into the program.
     Wait(for<'x, 'a> fn(&'x mut CallContext<'a>, &'x CallArguments) -> BoxFuture<'x, Result<()>>),
-    /// One that waits for one request and nothing else: how it begins, and how it ends. Short
-    /// messages are that often, so it costs no future when the request is complete soon.
+    /// Starts one request, waits for it and finishes it. Blocking sends and receives use this form,
+    /// because it needs no future if the request completes while the rank busy-polls.
     Request(BeginRequest, EndRequest),
-    /// One whose result is a handle, a number or an address instead of an error code.
+    /// Returns a handle, a number or an address instead of an error code.
     Value(fn(&mut CallContext<'_>, &CallArguments) -> i64),
-    /// One whose result is a time; it needs no rank.
+    /// Returns a time, and needs no rank.
     Time(fn() -> f64),
 }
 
-/// Begins a request.
+/// Starts the request of a blocking call.
 pub type BeginRequest = fn(&mut CallContext<'_>, &CallArguments) -> Result<Arc<RankRequest>>;
-/// Ends a call whose request is complete, with this status.
+/// Finishes a blocking call, given the status of its completed request.
 pub type EndRequest = fn(&mut CallContext<'_>, &CallArguments, &RequestStatus) -> Result<()>;
 
-/// Calls by their names, without `_c`.
+/// Handlers by function name, without the `_c` suffix.
 pub type HandlerTable = &'static [(&'static str, MpiHandler)];
 
-/// A call that may wait, for a [`HandlerTable`].
+/// Wraps an async function as an [`MpiHandler::Wait`], for a [`HandlerTable`].
 macro_rules! waits {
     ($function:path) => {
         $crate::mpi::dispatch::MpiHandler::Wait(|cx, args| Box::pin($function(cx, args)))
@@ -49,7 +55,7 @@ macro_rules! waits {
 }
 pub(crate) use waits;
 
-/// Adds all imports of the standard.
+/// Defines all MPI imports in the linker.
 pub fn link(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     super::environment::link(linker)?;
     let tables = api::TABLES.iter().chain(api::env::TABLES);
@@ -69,10 +75,10 @@ pub fn link(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-/// The result of an import that waits.
 type ImportFuture<'a> = Box<dyn Future<Output = wasmtime::Result<i32>> + Send + 'a>;
 
-/// That of a call which went well at once. It has no bytes, so its box is not allocated.
+/// The future of a call that has already succeeded. It is zero-sized, so boxing it does not
+/// allocate.
 struct Succeeded;
 
 impl Future for Succeeded {
@@ -83,28 +89,29 @@ impl Future for Succeeded {
     }
 }
 
-/// An import: a function of the standard, and what serves it; nothing, if that is not supported.
+/// An MPI function and its handler, which is `None` if the function is not supported.
 #[derive(Clone, Copy)]
 struct MpiImport {
     function: &'static AbiFunction,
     handler: Option<MpiHandler>,
 }
 
-/// How far a call came at once.
+/// The outcome of trying to complete a call synchronously.
 enum BegunCall {
-    /// To its end.
+    /// The call has completed with this return value.
     Done(i32),
-    /// To an error, with which its error handler is to be called.
+    /// The error must be passed to the error handler.
     Failed(MpiError),
-    /// To where it has to wait for this.
+    /// The call has started this request and must wait for it.
     Waits(Arc<RankRequest>),
-    /// Nowhere: it may have to wait, or operations of the program wait to be called.
+    /// The handler has not run, because it may block or because user-defined operations may be
+    /// queued.
     Not,
 }
 
 impl MpiImport {
-    /// Whether all parameters and the result have 32 bits, as in nearly all functions, and in all
-    /// for short messages. The compiler then knows the types of WebAssembly.
+    /// Whether all parameters and the result have 32 bits, as they do in nearly all functions. Such
+    /// an import is linked with static types, which is faster.
     fn is_narrow(&self) -> bool {
         let mut parameters = self.function.parameters.iter();
         parameters.all(|p| value_type(p.pass).is_i32()) && value_type(self.function.result).is_i32()
@@ -174,6 +181,7 @@ impl MpiImport {
         CallArguments::new(self.function.name, self.function.large, given)
     }
 
+    /// The entry point of a statically typed import.
     fn serve<'a>(
         self,
         short: Option<ShortPath>,
@@ -187,7 +195,7 @@ impl MpiImport {
         self.begin(caller, args)
     }
 
-    /// Serves a call, at once if that needs no wait.
+    /// Runs a call, synchronously if it does not need to wait.
     fn begin(self, caller: Caller<'_, InstanceState>, args: CallArguments) -> ImportFuture<'_> {
         let mut cx = match CallContext::begin(caller, self.function.name) {
             Ok(cx) => cx,
@@ -229,7 +237,7 @@ impl MpiImport {
         api::env::may_call(cx, self.function)
     }
 
-    /// A call that does not wait.
+    /// Runs a handler that cannot block.
     fn call(&self, cx: &mut CallContext<'_>, args: &CallArguments) -> BegunCall {
         let done = match self.handler {
             Some(MpiHandler::Now(call)) => self.may(cx).and_then(|()| call(cx, args)),
@@ -246,7 +254,7 @@ impl MpiImport {
         }
     }
 
-    /// Serves a call that has to wait, for this if it has begun.
+    /// Completes a call that may block. `pending` is its request, if it has already started one.
     async fn finish(
         self,
         mut cx: CallContext<'_>,
@@ -277,7 +285,9 @@ impl MpiImport {
             _ => match self.call(&mut cx, &args) {
                 BegunCall::Done(code) => Ok(code),
                 BegunCall::Failed(error) => Err(error),
-                BegunCall::Not | BegunCall::Waits(_) => Ok(0),
+                BegunCall::Not | BegunCall::Waits(_) => {
+                    unreachable!("the other arms cover every handler that can block")
+                }
             },
         };
         match cx.rank().coll.ended.take().map_or(done, Err) {
@@ -289,7 +299,7 @@ impl MpiImport {
         }
     }
 
-    /// The end of a call that failed.
+    /// Passes an error to the error handler, and returns the call's error code.
     async fn fail(
         self,
         mut cx: CallContext<'_>,

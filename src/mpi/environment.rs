@@ -1,4 +1,4 @@
-//! What `getenv` tells a rank of its place, under the names that programs know from other MPIs.
+//! The environment variables of a rank, under the names that other MPI launchers use.
 
 use wasmtime::Linker;
 
@@ -6,7 +6,7 @@ use super::rank::MpiRank;
 use crate::instance::InstanceState;
 use crate::instance::host::wasi::environment;
 
-/// Adds the two imports of WASI that are about the environment, in place of those that know of no ranks.
+/// Replaces the two WASI environment imports with versions that know about ranks.
 pub fn link(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     linker.allow_shadowing(true);
     environment::add(linker, names)?;
@@ -14,7 +14,7 @@ pub fn link(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-/// Each as `NAME=value`.
+/// Returns the variables as `NAME=value`.
 fn names(state: &InstanceState) -> Vec<String> {
     let rank = state.mpi.as_ref().and_then(|mpi| mpi.downcast_ref::<MpiRank>());
     let Some(endpoint) = rank.map(|rank| &rank.endpoint) else { return Vec::new() };
@@ -26,7 +26,7 @@ fn names(state: &InstanceState) -> Vec<String> {
         format!("PMI_RANK={rank}"),
         format!("PMI_SIZE={size}"),
     ];
-    // A program with threads asks how many it may run.
+    // A program that has threads queries the thread count instead.
     names.extend(state.thread.is_none().then(|| "OMP_NUM_THREADS=1".to_owned()));
     names
 }

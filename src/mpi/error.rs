@@ -1,44 +1,42 @@
-//! What goes wrong in a call: an error of the standard, which goes to an error handler, or the end
-//! of the rank.
+//! The errors of MPI calls.
 
 use super::constants as c;
 
-/// Why a call of MPI did not succeed.
+/// Why an MPI call failed.
 #[derive(Debug)]
 pub enum MpiError {
-    /// An error of this class; goes to the error handler of what the call is about.
+    /// An error class and a message, for the error handler of the call's communicator or session.
+    /// The dispatcher adds the function's name to the message.
     Mpi(i32, String),
-    /// The code that a callback of the program gave; goes there as it is.
+    /// An error code that a callback returned, which reaches the error handler unchanged.
     Code(i32),
-    /// The rank ends: a trap, an exit, an abort.
+    /// The rank terminates because of a trap, an exit or an abort.
     End(wasmtime::Error),
 }
 
-/// What comes of a call.
 pub type Result<T> = std::result::Result<T, MpiError>;
 
-/// An error of a class.
+/// Returns `Err` with an error of this class.
 pub fn error<T>(class: i32, why: impl Into<String>) -> Result<T> {
     Err(MpiError::Mpi(class, why.into()))
 }
 
 impl MpiError {
-    /// An error of a class.
     pub fn new(class: i32, why: impl Into<String>) -> Self {
         Self::Mpi(class, why.into())
     }
 
-    /// A wrong argument of no particular class.
+    /// Returns an `MPI_ERR_ARG` error.
     pub fn arg(why: impl Into<String>) -> Self {
         Self::Mpi(c::MPI_ERR_ARG, why.into())
     }
 
-    /// Something of ours that does not work yet.
+    /// Returns an `MPI_ERR_UNSUPPORTED_OPERATION` error.
     pub fn unsupported(what: &str) -> Self {
-        Self::Mpi(c::MPI_ERR_UNSUPPORTED_OPERATION, format!("{what} is not offered"))
+        Self::Mpi(c::MPI_ERR_UNSUPPORTED_OPERATION, format!("{what} is not supported"))
     }
 
-    /// Its class, or code; the end of a rank has none.
+    /// Returns the error class or code, or `None` if the rank terminates.
     pub fn class(&self) -> Option<i32> {
         match self {
             Self::Mpi(class, _) => Some(*class),

@@ -1,5 +1,8 @@
-//! Exchanges a few bytes of every rank through a leader, to make a communicator. The caller awaits
-//! all of it, in a fiber or a task. The leader reports a failure to all, so that all see it.
+//! The metadata exchange that creates a communicator: a leader gathers a few bytes from every rank
+//! and replies to each.
+//!
+//! If any rank contributes an error, the leader forwards it to all, so that the call fails on every
+//! rank. The caller must drive the exchange to completion, in its fiber or in a task.
 
 use std::sync::Arc;
 
@@ -14,15 +17,15 @@ use super::engine::{
 use super::error::{MpiError, Result};
 use super::group::ProcessGroup;
 
-/// Longest message, in bytes.
+/// The size limit of one message.
 const MOST: u64 = 256 << 20;
-/// Set in the tags of messages inside a local group of an intercommunicator.
+/// Set in the tags of messages within the local group of an intercommunicator.
 const LOCAL: i32 = 1 << 30;
 
-/// Bytes, or the class of what went wrong.
+/// A payload, or the error class of its sender.
 pub type ToldBytes = std::result::Result<Bytes, i32>;
 
-/// Ranks that meet, as one of them sees it.
+/// One rank's view of the participants in an exchange.
 #[derive(Debug, Clone)]
 pub struct ExchangeCircle {
     endpoint: Arc<RankEndpoint>,
@@ -34,8 +37,8 @@ pub struct ExchangeCircle {
 }
 
 impl ExchangeCircle {
-    /// All of a communicator, or of the local group of an intercommunicator, in a collective that
-    /// begins now.
+    /// Starts a collective exchange among a communicator's group, which is the local group of an
+    /// intercommunicator.
     pub fn of(endpoint: &Arc<RankEndpoint>, comm: &Communicator) -> Self {
         let local = if comm.remote.is_some() { LOCAL } else { 0 };
         Self {
@@ -48,12 +51,11 @@ impl ExchangeCircle {
         }
     }
 
-    /// The same with another leader.
     pub fn led_by(self, leader: u32) -> Self {
         Self { leader, ..self }
     }
 
-    /// All of a group, told apart by a tag of the program in a communicator.
+    /// Creates an exchange among a group. `scope` is the parent context and the program's tag.
     pub fn chosen(
         endpoint: &Arc<RankEndpoint>,
         group: ProcessGroup,
@@ -65,19 +67,18 @@ impl ExchangeCircle {
         Self { endpoint, context: context | MEMBERS, tag, group, rank, leader: 0 }
     }
 
-    /// Whether this rank leads it.
     pub fn leads(&self) -> bool {
         self.rank == self.leader
     }
 
-    /// Tells the leader something; what it answers. Everybody but the leader calls it.
+    /// Sends a contribution to the leader and returns its reply. Called by every other rank.
     pub async fn ask(&self, mine: ToldBytes) -> Result<Bytes> {
         let answer = self.receive(self.leader);
         done(self.send(self.leader, &mine)).await?;
         understood(answer).await
     }
 
-    /// What everybody tells, by rank, with what the leader itself says. The leader calls it.
+    /// Returns the contributions of all ranks, in rank order. Called by the leader.
     pub async fn gather(&self, mine: ToldBytes) -> std::result::Result<Vec<Bytes>, i32> {
         let asked: Vec<_> = (0..self.group.size())
             .map(|rank| (rank != self.leader).then(|| self.receive(rank)))
@@ -96,7 +97,7 @@ impl ExchangeCircle {
         failed.map_or(Ok(all), Err)
     }
 
-    /// Answers everybody, each by rank; its own answer. The leader calls it.
+    /// Sends each rank its reply and returns the leader's own. Called by the leader.
     pub async fn answer(&self, answers: std::result::Result<Vec<Bytes>, i32>) -> Result<Bytes> {
         let of = |rank: u32| match &answers {
             Ok(answers) => Ok(answers.get(rank as usize).cloned().unwrap_or_default()),
@@ -110,7 +111,8 @@ impl ExchangeCircle {
         of(self.leader).map_err(failure)
     }
 
-    /// Tells the leader something; the leader makes of everybody's an answer for each.
+    /// Gathers all contributions at the leader, where `decide` computes a reply for each rank.
+    /// Returns this rank's reply.
     pub async fn meet<F>(&self, mine: ToldBytes, decide: F) -> Result<Bytes>
     where
         F: FnOnce(Vec<Bytes>) -> Result<Vec<Bytes>> + Send,
@@ -123,14 +125,14 @@ impl ExchangeCircle {
         self.answer(answers).await
     }
 
-    /// What everybody tells, to everybody, by rank.
+    /// Returns the contributions of all ranks, in rank order, on every rank.
     pub async fn all(&self, mine: ToldBytes) -> Result<Vec<Bytes>> {
         let size = self.group.members().len();
         let told = self.meet(mine, |all| Ok(vec![joined(&all); size])).await?;
         apart(&told)
     }
 
-    /// The leader's bytes, to everybody.
+    /// Returns the leader's payload on every rank. Only the leader passes `Some`.
     pub async fn hear(&self, told: Option<ToldBytes>) -> Result<Bytes> {
         match told {
             Some(told) => {
@@ -141,8 +143,8 @@ impl ExchangeCircle {
         }
     }
 
-    /// How the others know one. Groups that meet under one tag may overlap, so their members go by
-    /// their ranks in the world: until they have a communicator, no others are the same to all.
+    /// Returns the source that identifies a rank in envelopes. Groups that use the same tag may
+    /// overlap, and have no common numbering yet, so their members use world ranks.
     fn source(&self, rank: u32) -> Option<u32> {
         match self.context >> contexts::BEGIN {
             0 => Some(rank),
@@ -172,27 +174,24 @@ impl ExchangeCircle {
     }
 }
 
-/// One leader's way to another.
+/// The channel between the leaders of two groups.
 #[derive(Debug, Clone)]
 pub struct LeaderPair {
-    /// This one's way out.
     pub endpoint: Arc<RankEndpoint>,
-    /// Where both meet.
     pub context: u64,
-    /// Its tag there.
     pub tag: i32,
-    /// The other one's rank in the world.
+    /// The world rank of the other leader.
     pub other: u32,
 }
 
 impl LeaderPair {
-    /// Leaders who meet under a tag that the program chose.
+    /// Creates a channel. `scope` is the parent context and the program's tag.
     pub fn chosen(endpoint: &Arc<RankEndpoint>, within: (u64, i32), other: u32) -> Self {
         let endpoint = endpoint.clone();
         Self { endpoint, context: within.0 | LEADERS, tag: within.1, other }
     }
 
-    /// Tells the other something, and hears what it tells.
+    /// Sends a payload to the other leader and returns the one that it sent.
     pub async fn swap(&self, mine: &ToldBytes) -> ToldBytes {
         let (context, tag) = (self.context, self.tag);
         let world_source = Some(self.other);
@@ -209,17 +208,16 @@ impl LeaderPair {
     }
 }
 
-/// What everybody of a communicator told: by rank in the local group, and in the remote one of an
-/// intercommunicator.
+/// The contributions of all ranks of a communicator, in rank order.
 #[derive(Debug, Clone, Default)]
 pub struct ExchangeRound {
-    /// The local group's; the only one's.
     pub local: Vec<Bytes>,
-    /// The remote group's.
+    /// Empty unless it is an intercommunicator.
     pub remote: Vec<Bytes>,
 }
 
-/// A collective of a communicator: what everybody tells, to everybody.
+/// Returns the contributions of all ranks on every rank, including those of the remote group of an
+/// intercommunicator.
 pub async fn round(
     circle: ExchangeCircle,
     comm: Arc<Communicator>,
@@ -236,7 +234,7 @@ pub async fn round(
             tag: circle.tag & !LOCAL,
             other: remote.world_rank(0).unwrap_or(0),
         };
-        // A failure here is told there too.
+        // A local failure is forwarded to the remote group too.
         let there = pair.swap(&local).await;
         let both = local.and_then(|local| Ok(joined(&[local, there?])));
         circle.hear(Some(both)).await?
@@ -249,7 +247,7 @@ pub async fn round(
     }
 }
 
-/// Many in one.
+/// Concatenates payloads, each with a length prefix.
 pub fn joined(all: &[Bytes]) -> Bytes {
     let mut bytes = Vec::with_capacity(all.iter().map(|one| one.len() + 4).sum());
     for one in all {
@@ -259,7 +257,7 @@ pub fn joined(all: &[Bytes]) -> Bytes {
     bytes.into()
 }
 
-/// The many that are in one.
+/// The inverse of [`encode_list`].
 pub fn apart(bytes: &Bytes) -> Result<Vec<Bytes>> {
     let (mut rest, mut all) = (bytes.clone(), Vec::new());
     while !rest.is_empty() {
@@ -274,21 +272,24 @@ pub fn apart(bytes: &Bytes) -> Result<Vec<Bytes>> {
     Ok(all)
 }
 
-/// The error for bytes that no rank in the same call has sent.
+/// The error for a payload that a rank in the same MPI call cannot have sent.
 pub fn strange() -> MpiError {
-    MpiError::new(c::MPI_ERR_OTHER, "the ranks of the communicator make different calls")
+    MpiError::new(
+        c::MPI_ERR_OTHER,
+        "the ranks of the communicator made mismatched collective calls",
+    )
 }
 
-/// The class to tell others of an error.
+/// Returns the error class to report to other ranks.
 pub fn class_of(error: &MpiError) -> i32 {
     error.class().filter(|class| *class != c::MPI_SUCCESS).unwrap_or(c::MPI_ERR_OTHER)
 }
 
 fn failure(class: i32) -> MpiError {
-    MpiError::new(class, "the call failed on another rank, or for it")
+    MpiError::new(class, "the collective call failed on this or another rank")
 }
 
-/// The class, and after that the bytes.
+/// Encodes the error class, followed by the payload if there is no error.
 fn encoded(told: &ToldBytes) -> Bytes {
     match told {
         Ok(bytes) => [&c::MPI_SUCCESS.to_le_bytes(), &bytes[..]].concat().into(),

@@ -1,4 +1,4 @@
-//! Groups: ordered sets of processes. A process is known by its rank in the world.
+//! Groups: ordered sets of processes, each identified by its world rank.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
@@ -6,10 +6,10 @@ use std::sync::{Arc, OnceLock};
 use super::constants as c;
 use super::error::{Result, error};
 
-/// From this size on a rank is looked up in an index that is made once.
+/// Groups of at least this size build a hash index for rank lookups.
 const INDEXED: usize = 16;
 
-/// An ordered set of processes. Cheap to clone; never changes.
+/// An immutable, ordered set of processes. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct ProcessGroup(Arc<GroupMembers>);
 
@@ -28,52 +28,50 @@ impl PartialEq for ProcessGroup {
 
 impl Eq for ProcessGroup {}
 
-/// How two groups, or two communicators, are alike.
+/// The result of `MPI_Group_compare`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GroupComparison {
     /// The same members in the same order.
     Same,
-    /// The same members.
+    /// The same members in a different order.
     Similar,
-    /// Neither.
     Unequal,
 }
 
 impl ProcessGroup {
-    /// Of these ranks of the world, in this order.
+    /// Creates a group of these world ranks, in this order.
     pub fn new(members: Vec<u32>) -> Self {
         Self::of_session(members, 0)
     }
 
-    /// The same, from a session, by its handle.
+    /// Creates a group that derives from the session with this handle.
     pub fn of_session(members: Vec<u32>, session: i32) -> Self {
         Self(Arc::new(GroupMembers { list: members, session, index: OnceLock::new() }))
     }
 
-    /// The session that it comes from; 0 if from none.
+    /// Returns the handle of the session that the group derives from, or 0.
     pub fn session(&self) -> i32 {
         self.0.session
     }
 
-    /// Of these members, from where this one comes.
+    /// Creates a group in the same session as this one.
     fn like(&self, members: Vec<u32>) -> Self {
         Self::of_session(members, self.0.session)
     }
 
-    /// Its size.
     pub fn size(&self) -> u32 {
         u32::try_from(self.0.list.len()).unwrap_or(u32::MAX)
     }
 
-    /// The world's rank of the one that has this rank in the group.
+    /// Translates a rank in this group to a world rank.
     pub fn world_rank(&self, rank: u32) -> Option<u32> {
         self.0.list.get(rank as usize).copied()
     }
 
-    /// The rank in the group of one of the world.
+    /// Translates a world rank to a rank in this group.
     pub fn rank_of(&self, world_rank: u32) -> Option<u32> {
         let list = &self.0.list;
-        // In most groups everybody is at the place of its number.
+        // Fast path: in most groups, the two ranks are equal.
         if list.get(world_rank as usize) == Some(&world_rank) {
             return Some(world_rank);
         }
@@ -85,22 +83,19 @@ impl ProcessGroup {
         index.get(&world_rank).copied()
     }
 
-    /// All, in order.
+    /// Returns the world ranks of the members, in group order.
     pub fn members(&self) -> &[u32] {
         &self.0.list
     }
 
-    /// Whether all its members are in another.
     pub fn within(&self, other: &Self) -> bool {
         self.members().iter().all(|member| other.rank_of(*member).is_some())
     }
 
-    /// Whether it shares no member with another.
     pub fn apart(&self, other: &Self) -> bool {
         !self.members().iter().any(|member| other.rank_of(*member).is_some())
     }
 
-    /// How alike they are.
     pub fn compare(&self, other: &Self) -> GroupComparison {
         match self == other {
             true => GroupComparison::Same,
@@ -109,59 +104,62 @@ impl ProcessGroup {
         }
     }
 
-    /// All of the first, then those of the second that are not in the first.
+    /// Returns the members of `self`, followed by the remaining members of `other`.
     pub fn union(&self, other: &Self) -> Self {
         let more = other.members().iter().filter(|member| self.rank_of(**member).is_none());
         self.like(self.members().iter().chain(more).copied().collect())
     }
 
-    /// Those of the first that are in the second, as the first orders them.
+    /// Returns the members that are also in `other`, in the order of `self`.
     pub fn intersection(&self, other: &Self) -> Self {
         let both = self.members().iter().filter(|member| other.rank_of(**member).is_some());
         self.like(both.copied().collect())
     }
 
-    /// Those of the first that are not in the second, as the first orders them.
+    /// Returns the members that are not in `other`, in the order of `self`.
     pub fn difference(&self, other: &Self) -> Self {
         let rest = self.members().iter().filter(|member| other.rank_of(**member).is_none());
         self.like(rest.copied().collect())
     }
 
-    /// Those of these ranks, in the order given. No rank may be given twice.
+    /// `MPI_Group_incl`: returns the members with these ranks, in the given order. The ranks must
+    /// be distinct.
     pub fn incl(&self, ranks: &[i64]) -> Result<Self> {
         let mut seen = HashSet::with_capacity(ranks.len().min(self.members().len()));
         let members = ranks.iter().map(|rank| {
             let member = self.member(*rank)?;
             match seen.insert(member) {
                 true => Ok(member),
-                false => error(c::MPI_ERR_RANK, format!("rank {rank} is given twice")),
+                false => error(c::MPI_ERR_RANK, format!("rank {rank} is listed more than once")),
             }
         });
         Ok(self.like(members.collect::<Result<_>>()?))
     }
 
-    /// All but those of these ranks.
+    /// `MPI_Group_excl`: returns all members except those with these ranks.
     pub fn excl(&self, ranks: &[i64]) -> Result<Self> {
         Ok(self.difference(&self.incl(ranks)?))
     }
 
-    /// The ranks of such ranges: first, last, stride.
+    /// Expands `[first, last, stride]` triplets into ranks.
     pub fn ranks_of(&self, ranges: &[[i64; 3]]) -> Result<Vec<i64>> {
         let mut ranks = Vec::new();
         for &[first, last, stride] in ranges {
             if stride == 0 {
-                return error(c::MPI_ERR_ARG, "the stride of a range is 0");
+                return error(c::MPI_ERR_ARG, "the stride of a rank range must not be 0");
             }
             if (last - first) * stride.signum() < 0 {
-                let why = format!("the range from {first} to {last} by {stride} has no end");
+                let why = format!(
+                    "invalid rank range: stride {stride} does not lead from {first} to {last}"
+                );
                 return error(c::MPI_ERR_ARG, why);
             }
             let mut rank = first;
             while (last - rank) * stride.signum() >= 0 {
                 self.member(rank)?;
-                // So many are never distinct.
+                // More ranks than members implies a duplicate.
                 if ranks.len() >= self.members().len() {
-                    return error(c::MPI_ERR_RANK, "ranges overlap");
+                    return error(c::MPI_ERR_RANK, "the rank ranges overlap");
                 }
                 ranks.push(rank);
                 rank += stride;
@@ -175,7 +173,7 @@ impl ProcessGroup {
             Some(member) => Ok(member),
             None => error(
                 c::MPI_ERR_RANK,
-                format!("{rank} is no rank of a group of {}", self.members().len()),
+                format!("invalid rank {rank} for a group of size {}", self.members().len()),
             ),
         }
     }

@@ -1,31 +1,32 @@
-//! Handles of what a program makes: numbers above 0x1000, checked on every use. A number says of
-//! which kind it is and which use of its place, so that a stale one is an error and not another
-//! object.
+//! Handles for the objects that a program creates.
+//!
+//! A handle encodes the object's kind, a generation and a slot index. Every use checks all three,
+//! so that a stale or mistyped handle is an error instead of a reference to another object.
 
-/// The number of the first place; below are the standard's own handles.
+/// Added to the slot index. Lower values are the standard's predefined handles.
 const FIRST: u32 = 0x1001;
-/// Bits of the place.
 const PLACE_BITS: u32 = 20;
-/// Bits of the use of a place.
 const USE_BITS: u32 = 7;
-/// Most objects of one kind at once.
+/// The maximum number of live objects of one kind.
 pub const MAX_HANDLES: usize = (1 << PLACE_BITS) - FIRST as usize - 1;
 
-/// The objects of one kind.
+/// The objects of one kind, by handle.
 #[derive(Debug)]
 pub struct HandleTable<T> {
     kind: u32,
+    /// The generation and the object of each slot.
     slots: Vec<(u32, Option<T>)>,
     free: Vec<u32>,
 }
 
 impl<T> HandleTable<T> {
-    /// With none. `kind` is less than 16, and another for each kind.
+    /// Creates an empty table. `kind` must be below 16 and different for each table of a rank.
     pub fn new(kind: u32) -> Self {
+        debug_assert!(kind < 16, "the kind must fit into the top bits of a positive handle");
         Self { kind, slots: Vec::new(), free: Vec::new() }
     }
 
-    /// Takes an object in; `None` when there are too many.
+    /// Adds an object and returns its handle, or `None` if the table is full.
     pub fn insert(&mut self, object: T) -> Option<i32> {
         let place = match self.free.pop() {
             Some(place) => place,
@@ -35,24 +36,23 @@ impl<T> HandleTable<T> {
                 u32::try_from(self.slots.len() - 1).ok()?
             }
         };
-        let slot = self.slots.get_mut(place as usize)?;
+        let slot = &mut self.slots[place as usize];
+        debug_assert!(slot.1.is_none(), "a free slot must be empty");
         slot.1 = Some(object);
         Some(self.number(place))
     }
 
-    /// The object of a handle.
     pub fn get(&self, handle: i32) -> Option<&T> {
         let place = self.place(handle)?;
         self.slots.get(place)?.1.as_ref()
     }
 
-    /// The object of a handle.
     pub fn get_mut(&mut self, handle: i32) -> Option<&mut T> {
         let place = self.place(handle)?;
         self.slots.get_mut(place)?.1.as_mut()
     }
 
-    /// Takes an object out; its handle is void from then on.
+    /// Removes an object and invalidates its handle.
     pub fn remove(&mut self, handle: i32) -> Option<T> {
         let place = self.place(handle)?;
         let slot = self.slots.get_mut(place)?;
@@ -62,7 +62,7 @@ impl<T> HandleTable<T> {
         Some(object)
     }
 
-    /// All objects with their handles.
+    /// Iterates over the handles and their objects.
     pub fn iter(&self) -> impl Iterator<Item = (i32, &T)> {
         let all = self.slots.iter().enumerate();
         all.filter_map(|(place, (_, object))| {
@@ -71,7 +71,7 @@ impl<T> HandleTable<T> {
     }
 
     fn number(&self, place: u32) -> i32 {
-        let uses = self.slots.get(place as usize).map_or(0, |slot| slot.0);
+        let uses = self.slots[place as usize].0;
         let number =
             (self.kind << (PLACE_BITS + USE_BITS)) | (uses << PLACE_BITS) | (place + FIRST);
         number.cast_signed()

@@ -1,7 +1,7 @@
-//! Hints: values by keys, in the order in which the keys were first set. The standard asks for no
-//! order, but programs number keys as they set them.
+//! The key-value pairs of an `MPI_Info` object.
 
 use indexmap::IndexMap;
 
-/// Hints by their keys.
+/// Kept in insertion order. The standard does not require that, but programs rely on it when they
+/// access keys by number.
 pub type InfoHints = IndexMap<Vec<u8>, Vec<u8>>;

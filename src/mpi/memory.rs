@@ -1,6 +1,7 @@
-//! A rank's memory: for its own calls, and for those that send to it or receive from it. Every
-//! access is a pin, of at most [`MAX_PIN`] bytes, so it is safe from any thread, also while the
-//! rank ends. A range outside is an error, never a trap.
+//! Access to a rank's memory, by its own calls and by the ranks that communicate with it.
+//!
+//! Every access pins at most [`MAX_PIN`] bytes at a time, so it is safe from any thread, even while
+//! the rank exits. An out-of-bounds range is an error, never a trap.
 
 use std::sync::Arc;
 
@@ -13,17 +14,16 @@ use crate::instance::memory::handle::{MAX_PIN, MemoryHandle, PinError};
 pub struct RankMemory(Arc<MemoryHandle>);
 
 impl RankMemory {
-    /// Of the instance whose memory this is.
     pub fn new(handle: Arc<MemoryHandle>) -> Self {
         Self(handle)
     }
 
-    /// The handle to it, for many small copies under one pin.
+    /// Returns the underlying handle, for many small copies under one pin.
     pub fn handle(&self) -> &MemoryHandle {
         &self.0
     }
 
-    /// Copies bytes out, all of them.
+    /// Fills `into` from address `at`.
     pub fn read(&self, at: u64, into: &mut [u8]) -> Result<()> {
         let mut at = at;
         for piece in into.chunks_mut(MAX_PIN) {
@@ -33,7 +33,7 @@ impl RankMemory {
         Ok(())
     }
 
-    /// Copies bytes out to the end of a vector, which need not be cleared for them first.
+    /// Appends `len` bytes from address `at` to a vector, which avoids zeroing them first.
     pub fn append_to(&self, at: u64, len: u64, into: &mut Vec<u8>) -> Result<()> {
         for done in (0..len).step_by(MAX_PIN) {
             let piece = usize::try_from(len - done).unwrap_or(MAX_PIN).min(MAX_PIN);
@@ -42,7 +42,7 @@ impl RankMemory {
         Ok(())
     }
 
-    /// Copies bytes in, all of them.
+    /// Writes `bytes` to address `at`.
     pub fn write(&self, at: u64, bytes: &[u8]) -> Result<()> {
         let mut at = at;
         for piece in bytes.chunks(MAX_PIN) {
@@ -52,7 +52,7 @@ impl RankMemory {
         Ok(())
     }
 
-    /// Copies bytes of another rank's memory, or of this one's, where they may overlap, in one go.
+    /// Copies `len` bytes to address `at`, directly from another rank's memory or from this one.
     pub fn copy(&self, at: u64, from: &RankMemory, from_at: u64, len: u64) -> Result<()> {
         let mut done = 0;
         while done < len {
@@ -65,9 +65,8 @@ impl RankMemory {
         Ok(())
     }
 
-    /// Copies bytes out into a vector of their own.
     pub fn read_vec(&self, at: u64, len: usize) -> Result<Vec<u8>> {
-        // Checked before the bytes are asked for.
+        // Check the bounds before allocating.
         let end = at.checked_add(len as u64).ok_or_else(|| outside(PinError::OutOfBounds))?;
         self.0.pin(end, 0).map_err(outside)?;
         let mut bytes = vec![0; len];
@@ -123,7 +122,7 @@ impl RankMemory {
         self.write(u64::from(at), &bytes)
     }
 
-    /// Reads a C string of at most `most` bytes without its NUL; `None` when it is longer.
+    /// Reads a C string without its NUL. Returns `None` if it exceeds `max_len` bytes.
     pub fn read_string(&self, at: u32, most: usize) -> Result<Option<Vec<u8>>> {
         let mut bytes = Vec::new();
         let mut byte = [0];
@@ -137,7 +136,7 @@ impl RankMemory {
         Ok(None)
     }
 
-    /// Writes a C string with its NUL, cut so that it takes at most `room` bytes.
+    /// Writes a NUL-terminated string, truncated to fit `capacity` bytes.
     pub fn write_string(&self, at: u32, text: &[u8], room: usize) -> Result<()> {
         let mut bytes = text[..text.len().min(room.saturating_sub(1))].to_vec();
         bytes.push(0);
@@ -145,15 +144,15 @@ impl RankMemory {
     }
 }
 
-/// An address that a call names. There is memory at 0, too, which is not a place of anything.
+/// Rejects a null pointer. Address 0 is within a Wasm memory, so the bounds check would accept it.
 fn place(at: u32) -> Result<u64> {
     match at {
-        0 => Err(MpiError::arg("an address is NULL")),
+        0 => Err(MpiError::arg("a required pointer argument is NULL")),
         at => Ok(at.into()),
     }
 }
 
-/// The error of a range that cannot be reached.
+/// Converts a failure to access a range into `MPI_ERR_BUFFER`.
 pub fn outside(error: PinError) -> MpiError {
     MpiError::new(MPI_ERR_BUFFER, error.to_string())
 }

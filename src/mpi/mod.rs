@@ -1,24 +1,27 @@
-//! MPI: programs of the standard as jobs of ranks. A rank is a function instance. Its calls arrive
-//! as imports `env.MPI_*`, are decoded by the table of the standard's functions, and act on its
-//! [`MpiRank`](rank::MpiRank) and, through that, on the ranks of its world.
+//! The MPI implementation. An MPI program runs as a job, and each of its ranks is a function
+//! instance.
 //!
-//! | file or folder | what it does |
+//! A rank calls MPI through the imports `env.MPI_*`. [`dispatch`] decodes each call with the table
+//! of the standard's functions and passes it to a handler in [`api`]. The handler acts on the
+//! caller's [`MpiRank`](rank::MpiRank), and reaches the other ranks through the [`engine`].
+//!
+//! | module | responsibility |
 //! |---|---|
-//! | [`abi`], [`constants`] | the standard's functions, from one table; its constants |
-//! | [`dispatch`], [`context`] | from an import to its handler, and to an error of the standard |
-//! | [`environment`] | what `getenv` tells a rank |
-//! | [`memory`] | a rank's memory, for its own calls and for those of others |
-//! | [`handles`], [`rank`], [`hints`] | what a rank holds: communicators, types, requests and so on |
-//! | [`group`], [`comm`], [`attributes`], [`exchange`] | sets of ranks, what they share, and how they agree on it |
-//! | [`contexts`] | which kind of message is which |
-//! | [`agree`] | agreement of those that are left, while ranks fail |
-//! | [`topology`] | how ranks are laid out, and who is whose neighbour |
-//! | [`types`] | datatypes: how they lie in memory, packing, what they were made of |
-//! | [`metrics`] | what jobs hold on this node |
-//! | [`engine`] | messages: matching, requests, other nodes, failures |
-//! | [`turns`] | which worker a woken rank runs on |
-//! | [`ops`], [`coll`] | operations of reductions; collectives |
-//! | [`api`] | the standard's calls, a file per section |
+//! | [`abi`], [`constants`] | the signatures and constants of the standard |
+//! | [`dispatch`], [`context`], [`error`] | from an import to its handler, and error handling |
+//! | [`api`] | the handlers, grouped by chapter of the standard |
+//! | [`rank`], [`handles`], [`hints`] | a rank's objects: communicators, datatypes, requests |
+//! | [`memory`] | thread-safe access to a rank's memory |
+//! | [`environment`] | a rank's environment variables |
+//! | [`group`], [`comm`], [`attributes`], [`topology`] | groups, communicators and their properties |
+//! | [`exchange`] | the metadata exchange that creates a communicator |
+//! | [`agree`] | fault-tolerant agreement |
+//! | [`context_ids`] | the contexts that are reserved for internal messages |
+//! | [`types`] | datatypes: layout, packing and decoding |
+//! | [`engine`] | point-to-point messages: matching, transfer and failures |
+//! | [`coll`], [`ops`] | collectives and reduction operations |
+//! | [`handoff`], [`polling`] | scheduling of woken ranks, and of ranks that test in a loop |
+//! | [`metrics`] | metric names |
 
 pub mod abi;
 pub mod agree;

@@ -1,6 +1,8 @@
-//! Ranks that wait by `MPI_Test` or `MPI_Iprobe` in a loop. They cannot sleep, for the program may
-//! have work between its tests. So a test in vain lets guests run that wait for a worker, and one
-//! that follows another at once reads the network.
+//! Scheduling for ranks that call `MPI_Test` or `MPI_Iprobe` in a loop.
+//!
+//! Such a rank cannot sleep, because the program may have work to do between tests. Instead, an
+//! unsuccessful test yields to guests that are waiting for a worker, and back-to-back tests also
+//! poll the network.
 
 use std::time::{Duration, Instant};
 
@@ -11,30 +13,31 @@ use crate::instance::others_wait;
 
 /// A gap shorter than this between two tests, or across a yield, means that nothing else ran.
 const IDLE_GAP: Duration = Duration::from_micros(2);
-/// Who keeps the core for this long when it is offered computes, and is not passing on a message.
+/// A thread that keeps the core this long after a yield is computing, not relaying a message.
 const COMPUTES: Duration = Duration::from_millis(1);
 
-/// What a rank remembers of its tests.
+/// The timing of a rank's recent unsuccessful tests.
 #[derive(Debug, Default)]
 pub struct RankPolling {
-    /// When the last one ended.
+    /// When the latest test finished.
     tested: Option<Instant>,
-    /// Until when it does not offer its core.
+    /// The rank does not yield its core before this time.
     keeps_core: Option<Instant>,
 }
 
 impl RankPolling {
-    /// A test has found nothing.
+    /// Handles a test that found nothing.
     pub async fn in_vain(&mut self, endpoint: &RankEndpoint) {
         self.listen(endpoint);
         if others_wait() {
-            // Not tokio's: a rank that is put off there does not count among those that wait.
+            // Not tokio's `yield_now`: a task that it defers does not count as waiting for a
+            // worker.
             yield_now().await;
             self.tested = self.tested.map(|_| Instant::now());
         }
     }
 
-    /// The part of that which keeps the worker.
+    /// Yields the core and polls the network as needed, but keeps the worker.
     pub fn listen(&mut self, endpoint: &RankEndpoint) {
         let now = Instant::now();
         self.offer_core(now);
@@ -48,9 +51,11 @@ impl RankPolling {
         self.tested = Some(Instant::now());
     }
 
-    /// The thread that sends or brings the message may be waiting for this core. One that computes
-    /// takes a whole time slice for each offer, so the rank then keeps the core for a quarter of that time:
-    /// were it as long, two ranks that poll would take each other for such threads for ever.
+    /// Yields the core, which the thread that sends or delivers the message may need.
+    ///
+    /// A computing thread takes a whole time slice at each yield, so the rank then keeps the core
+    /// for a quarter of that time. If it kept it for as long, two polling ranks would mistake each
+    /// other for computing threads forever.
     fn offer_core(&mut self, before: Instant) {
         if self.keeps_core.is_some_and(|until| before < until) {
             return;
@@ -59,7 +64,7 @@ impl RankPolling {
         let away = before.elapsed();
         let keeps = match away >= IDLE_GAP {
             true if away >= COMPUTES => away / 4,
-            // Others want the core.
+            // Other threads need the core.
             true => Duration::ZERO,
             false => YIELD_INTERVAL,
         };

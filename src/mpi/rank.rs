@@ -1,4 +1,4 @@
-//! One rank: what its program holds of MPI. It belongs to the instance, and ends with it.
+//! The MPI state of one rank, which the rank's instance owns.
 
 use std::sync::Arc;
 
@@ -15,54 +15,47 @@ use super::turns::RankTurn;
 /// Set in the contexts of `MPI_COMM_SELF`.
 const SELF: u64 = 1 << 60;
 
-/// Where a program is between `MPI_Init` and `MPI_Finalize`.
+/// Where a program is in the MPI life cycle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InitPhase {
     /// Before `MPI_Init`.
     Before,
-    /// Between both.
+    /// Between `MPI_Init` and `MPI_Finalize`.
     Active,
     /// After `MPI_Finalize`.
     Finalized,
 }
 
-/// What a rank's program holds of MPI. Each section of the standard has a field of its own.
+/// The MPI objects of a rank. Each group of handlers in [`api`] keeps its state in its own field.
 pub struct MpiRank {
-    /// Its way to the other ranks.
     pub endpoint: Arc<RankEndpoint>,
-    /// Where the program is.
     pub phase: InitPhase,
-    /// What it does between its calls.
     pub turn: RankTurn,
-    /// Its tests that found nothing.
     pub polling: RankPolling,
     /// `MPI_COMM_WORLD`.
     pub world: Arc<Communicator>,
     /// `MPI_COMM_SELF`.
     pub itself: Arc<Communicator>,
-    /// Communicators that the program made.
+    /// The communicators that the program created.
     pub comms: HandleTable<Arc<Communicator>>,
-    /// Groups.
     pub groups: HandleTable<ProcessGroup>,
-    /// Errors, information objects, sessions.
+    /// Error handlers and classes, info objects and sessions.
     pub env: api::env::EnvironmentCalls,
     /// Requests and messages.
     pub p2p: api::p2p::PointToPointCalls,
-    /// Datatypes.
     pub types: api::types::DatatypeCalls,
-    /// Operations, and collectives under way.
+    /// Reduction operations and collectives in progress.
     pub coll: api::coll::CollectiveCalls,
-    /// Keys of attributes, topologies.
+    /// Attribute keys and topologies.
     pub comm: api::comm::CommCalls,
 }
 
 impl MpiRank {
-    /// A rank that is about to begin.
     pub fn new(endpoint: Arc<RankEndpoint>) -> Self {
         let (rank, size) = (endpoint.rank(), endpoint.size());
         let world = Communicator::new(0, ProcessGroup::new((0..size).collect()), rank, None);
         world.state.lock().name = b"MPI_COMM_WORLD".to_vec();
-        // One for each rank, so that its errors do not affect the others.
+        // Each rank's `MPI_COMM_SELF` has its own context, so that its errors affect no other rank.
         let itself =
             Communicator::new(SELF | u64::from(rank) << 1, ProcessGroup::new(vec![rank]), 0, None);
         endpoint.has_members(itself.context, &[rank]);
@@ -84,25 +77,29 @@ impl MpiRank {
         }
     }
 
-    /// The communicator of a handle.
+    /// Resolves a communicator handle.
     pub fn comm(&self, handle: i32) -> Result<Arc<Communicator>> {
         match handle {
             c::MPI_COMM_WORLD => Ok(self.world.clone()),
             c::MPI_COMM_SELF => Ok(self.itself.clone()),
-            c::MPI_COMM_NULL => error(c::MPI_ERR_COMM, "MPI_COMM_NULL is no communicator"),
+            c::MPI_COMM_NULL => error(c::MPI_ERR_COMM, "invalid communicator MPI_COMM_NULL"),
             _ => match self.comms.get(handle) {
                 Some(comm) => match &comm.becomes {
                     None => Ok(comm.clone()),
                     Some(becomes) => becomes.get().cloned().ok_or_else(|| {
-                        MpiError::new(c::MPI_ERR_COMM, "the communicator is not complete yet")
+                        MpiError::new(
+                            c::MPI_ERR_COMM,
+                            "the communicator is still being created; wait for its request first",
+                        )
                     }),
                 },
-                None => error(c::MPI_ERR_COMM, format!("{handle:#x} is no communicator")),
+                None => error(c::MPI_ERR_COMM, format!("invalid communicator {handle:#x}")),
             },
         }
     }
 
-    /// The same, lent; `None` also where that needs a second look.
+    /// Resolves a handle without cloning, for the fast path. Returns `None` in every case that
+    /// needs [`Self::comm()`], even if the handle is valid.
     pub fn complete_comm(&self, handle: i32) -> Option<&Communicator> {
         match handle {
             c::MPI_COMM_WORLD => Some(&self.world),
@@ -110,7 +107,7 @@ impl MpiRank {
         }
     }
 
-    /// A handle of a communicator.
+    /// Returns the handle of a communicator, or `MPI_COMM_SELF` if it has none.
     pub fn handle_of(&self, comm: &Arc<Communicator>) -> i32 {
         if Arc::ptr_eq(comm, &self.world) {
             return c::MPI_COMM_WORLD;
@@ -119,13 +116,13 @@ impl MpiRank {
         found.map_or(c::MPI_COMM_SELF, |(handle, _)| handle)
     }
 
-    /// The group of a handle.
+    /// Resolves a group handle.
     pub fn group(&self, handle: i32) -> Result<ProcessGroup> {
         match handle {
             c::MPI_GROUP_EMPTY => Ok(ProcessGroup::new(Vec::new())),
             _ => match self.groups.get(handle) {
                 Some(group) => Ok(group.clone()),
-                None => error(c::MPI_ERR_GROUP, format!("{handle:#x} is no group")),
+                None => error(c::MPI_ERR_GROUP, format!("invalid group {handle:#x}")),
             },
         }
     }
@@ -133,7 +130,8 @@ impl MpiRank {
 
 impl Drop for MpiRank {
     fn drop(&mut self) {
-        // A program that never began may end when it likes.
+        // A program that has neither called `MPI_Init` nor left a session open may exit at any
+        // time.
         let ended = match self.phase {
             InitPhase::Before => !self.env.sessions.any(),
             InitPhase::Active => false,

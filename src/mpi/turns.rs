@@ -1,9 +1,11 @@
-//! Turns of ranks on the workers that run them. A rank that another one wakes comes next on that
-//! one's worker, where no idle worker finds it. When the waker sleeps now, that is the fastest by
-//! far: to wake a core takes longer than most calls. When the waker computes on, or looks out for
-//! what it waits for, the woken one would wait for it however many workers are idle, so it is
-//! offered to them. Once two ranks that talk run at the same time they need not wake each other any
-//! more.
+//! Chooses the worker on which a woken rank runs.
+//!
+//! A rank that another rank wakes goes into the run-next slot of the waker's worker, where idle
+//! workers cannot steal it. If the waker is about to sleep, this direct handoff is by far the
+//! fastest choice, because waking another core takes longer than most MPI calls. If the waker
+//! continues to compute or busy-polls, the woken rank would be stuck behind it, so it is offered to
+//! idle workers. Once two communicating ranks run in parallel, they no longer need to wake each
+//! other.
 
 use std::cell::Cell;
 use std::task::Waker;
@@ -13,43 +15,44 @@ use tokio::runtime::Handle;
 
 use crate::busy_poll::WAKE_UP;
 
-/// After so many calls without one, a long computation is not expected any more.
+/// For how many calls after a long computation the rank is expected to compute again.
 const MEMORY: u8 = 8;
 
 thread_local! {
-    /// Whether the rank that runs here has woken another one since it began its turn.
-    static WOKE: Cell<bool> = const { Cell::new(false) };
+    /// Whether the rank on this worker has woken a rank that is still in the run-next slot.
+    static HAS_WOKEN_RANK: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Wakes a rank.
+/// Wakes a rank and records the pending handoff.
 pub fn wake(waker: Waker) {
     waker.wake();
-    WOKE.set(true);
+    HAS_WOKEN_RANK.set(true);
 }
 
-/// Offers whom the rank here has woken to idle workers.
+/// Lets idle workers steal the rank that the current rank has woken, if there is one.
 pub fn offer(workers: &Handle) {
-    if WOKE.replace(false) {
-        // What comes next on a worker is the last that was woken; those before can be taken.
+    if HAS_WOKEN_RANK.replace(false) {
+        // The run-next slot holds only the latest task, so an empty task displaces the woken rank
+        // into the queue from which workers steal.
         workers.spawn(std::future::ready(()));
     }
 }
 
-/// The rank here yields to others.
+/// Leaves the woken rank in the run-next slot, because the current rank is about to sleep.
 pub fn gives_way() {
-    WOKE.set(false);
+    HAS_WOKEN_RANK.set(false);
 }
 
-/// What a rank does between its calls.
+/// Predicts whether a rank will compute for a long time after its current MPI call.
 #[derive(Debug, Default)]
 pub struct RankTurn {
-    /// When it went on after it had woken another one.
+    /// When the rank returned from a call in which it woke another rank.
     left: Option<Instant>,
+    /// Counts down from `COMPUTE_MEMORY_CALLS` after each long computation.
     computes: u8,
 }
 
 impl RankTurn {
-    /// A call begins.
     pub fn begins(&mut self) {
         if let Some(left) = self.left.take() {
             let long = left.elapsed() >= WAKE_UP;
@@ -57,20 +60,18 @@ impl RankTurn {
         }
     }
 
-    /// A call ends, and the rank goes on: whom it has woken is offered to idle workers, if a long
-    /// computation is to be expected.
+    /// Offers a woken rank to idle workers if this rank is expected to compute for a long time.
     pub fn ends(&mut self, workers: &Handle) {
-        if !WOKE.get() {
+        if !HAS_WOKEN_RANK.get() {
             return;
         }
         if self.computes() {
             offer(workers);
         }
-        // To wake a worker takes long, too, and is not a computation.
+        // Start timing only now, because waking a worker is slow too and is not computation.
         self.left = Some(Instant::now());
     }
 
-    /// Whether it computes for long between calls.
     pub fn computes(&self) -> bool {
         self.computes > 0
     }
@@ -91,10 +92,14 @@ mod tests {
     async fn a_rank_that_computed_between_calls_is_expected_to_do_so_again_for_a_while() {
         let mut turn = RankTurn::default();
         let gap = |turn: &mut RankTurn, gap: Duration| {
-            WOKE.set(true);
+            HAS_WOKEN_RANK.set(true);
             turn.ends(&Handle::current());
-            assert_eq!(WOKE.get(), !turn.computes(), "whom it woke is offered, or comes next");
-            // However long this test takes, a gap of nothing is one that has not begun.
+            assert_eq!(
+                HAS_WOKEN_RANK.get(),
+                !turn.computes(),
+                "the woken rank should be offered only after computation"
+            );
+            // Simulate a zero gap with a start time in the future, however slowly the test runs.
             turn.left = turn.left.and_then(|left| match gap {
                 Duration::ZERO => left.checked_add(Duration::from_secs(3600)),
                 gap => left.checked_sub(gap),
@@ -109,8 +114,8 @@ mod tests {
         }
         assert!(!gap(&mut turn, Duration::ZERO));
         gives_way();
-        assert!(!WOKE.get());
-        // A rank that woke none is not measured.
+        assert!(!HAS_WOKEN_RANK.get());
+        // A rank that woke no other rank is not timed.
         turn.ends(&Handle::current());
         assert!(turn.left.is_none());
     }
@@ -138,10 +143,10 @@ mod tests {
         let timers = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let control = timers.handle().clone();
         let computes = runtime.spawn(async move {
-            // It has computed for long before.
+            // The rank has recently computed for a long time.
             let mut turn = RankTurn { left: None, computes: MEMORY };
             let woken = woken.await.unwrap();
-            // As guests do, it runs within the runtime of its timers.
+            // Like a guest, it runs in the context of the runtime that has the timers.
             let _timers = control.enter();
             wake(woken);
             turn.ends(&workers);
@@ -149,7 +154,7 @@ mod tests {
             while !ran.load(Ordering::Acquire) {
                 assert!(
                     begun.elapsed() < std::time::Duration::from_secs(20),
-                    "it waits for its waker"
+                    "the woken rank is stuck behind its waker"
                 );
                 std::thread::yield_now();
             }

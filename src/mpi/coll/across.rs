@@ -1,5 +1,7 @@
-//! Collectives of intercommunicators: from the ranks of one side to those of the other. Each side
-//! does its own part by its first rank.
+//! Collectives on intercommunicators, which move data from one group to the other.
+//!
+//! Barriers, broadcasts and reductions run within each group and cross over through rank 0. The
+//! other collectives send their blocks directly to the remote group.
 
 use bytes::Bytes;
 
@@ -10,7 +12,6 @@ use crate::mpi::constants as c;
 use crate::mpi::engine::MemorySpan;
 use crate::mpi::error::{Result, error};
 
-/// Runs one.
 pub async fn run(plan: &CollectivePlan) -> Result<()> {
     let (inside, others) = (CollectivePeers::inside(plan), CollectivePeers::named(plan));
     match &plan.work {
@@ -59,7 +60,7 @@ pub async fn run(plan: &CollectivePlan) -> Result<()> {
             let lens: Vec<_> = counts.iter().map(|count| count * combine.element()).collect();
             unpack(receive, &pieces(&inside, theirs, &lens).await?)
         }
-        _ => error(c::MPI_ERR_COMM, "this collective is not for intercommunicators"),
+        _ => error(c::MPI_ERR_COMM, "this collective is not supported on intercommunicators"),
     }
 }
 
@@ -93,7 +94,7 @@ async fn bcast(
     }
 }
 
-/// The first ranks of both sides tell each other something.
+/// Exchanges data between the leaders of the two groups. Other ranks pass `None`.
 async fn leaders(others: &CollectivePeers, mine: Option<Bytes>, len: u64) -> Result<Option<Bytes>> {
     match mine {
         Some(mine) => others.swap(0, mine, 0, len).await.map(Some),
@@ -101,16 +102,16 @@ async fn leaders(others: &CollectivePeers, mine: Option<Bytes>, len: u64) -> Res
     }
 }
 
-/// Each rank's piece of what the first one has.
+/// Distributes blocks of these lengths from rank 0 of the local group, and returns this rank's.
 async fn pieces(inside: &CollectivePeers, all: Option<Bytes>, lens: &[u64]) -> Result<Bytes> {
-    let len = lens.get(inside.me as usize).copied().unwrap_or(0);
+    let len = lens[inside.me as usize];
     let Some(all) = all else { return inside.get(0, len).await };
     let others = (0..).zip(cut(&all, lens)).skip(1).collect();
     inside.exchange(others, &[]).await?;
     Ok(slice(&all, 0, len))
 }
 
-/// Sends to all of the other side, and receives from all of it.
+/// Sends a block to each rank of the remote group, and receives one from each.
 async fn swap(others: &CollectivePeers, send: Vec<Bytes>, receive: &[MemorySpan]) -> Result<()> {
     let from: Vec<_> = (0..).zip(receive).map(|(rank, span)| (rank, span.bytes())).collect();
     let came = others.exchange((0..).zip(send).collect(), &from).await?;

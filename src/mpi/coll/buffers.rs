@@ -1,4 +1,4 @@
-//! Elements between memories and packed bytes.
+//! Packing, unpacking and copying of the buffers of collectives.
 
 use bytes::Bytes;
 
@@ -6,22 +6,24 @@ use crate::mpi::constants as c;
 use crate::mpi::engine::MemorySpan;
 use crate::mpi::error::{MpiError, Result};
 use crate::mpi::types::Datatype;
+use crate::plural::counted;
 
-/// Most bytes that a rank packs for one collective.
+/// The most bytes that a rank packs for one collective.
 pub const MOST: u64 = 1 << 32;
-/// Bytes that are copied through the host at a time.
+/// The size of the staging buffer for copies between non-contiguous datatypes.
 const PIECE: u64 = 64 << 10;
 
-/// Whether its elements lie one after the other, so that bytes in memory are those that are packed.
+/// Whether the bytes in memory are the same as the packed bytes.
 pub fn is_dense(span: &MemorySpan) -> bool {
     span.datatype.is_contiguous()
 }
 
-/// Where elements begin before or behind their address, and how many bytes they take.
+/// Returns the range that `count` elements occupy: its offset from the buffer's address, and its
+/// length.
 pub fn extent_of(datatype: &Datatype, count: u64) -> (i64, u64) {
     let more = count.saturating_sub(1).try_into().unwrap_or(i64::MAX);
     let last = datatype.extent().saturating_mul(more);
-    // Programs may touch what lies between the bounds, and data may lie beyond those.
+    // A program may touch anything between the bounds, and data may lie outside them.
     let low = datatype.true_lb().min(datatype.lb());
     let data = datatype.true_lb().saturating_add(datatype.true_extent());
     let high = data.max(datatype.lb().saturating_add(datatype.extent()));
@@ -29,23 +31,27 @@ pub fn extent_of(datatype: &Datatype, count: u64) -> (i64, u64) {
     (low, high.saturating_sub(low).try_into().unwrap_or(0))
 }
 
-/// Room for so many bytes.
+/// Allocates a zeroed buffer, or fails if `len` exceeds the limit.
 pub fn room(len: u64) -> Result<Vec<u8>> {
-    let too_many = || MpiError::new(c::MPI_ERR_COUNT, format!("{len} bytes are too many to pack"));
+    let too_many = || {
+        MpiError::new(
+            c::MPI_ERR_COUNT,
+            format!("the collective is too large: cannot pack {len} bytes"),
+        )
+    };
     if len > MOST {
         return Err(too_many());
     }
     usize::try_from(len).map(|len| vec![0; len]).map_err(|_| too_many())
 }
 
-/// Copies elements out.
 pub fn pack(span: &MemorySpan) -> Result<Bytes> {
     let len = span.bytes();
     if len == 0 {
         return Ok(Bytes::new());
     }
     if is_dense(span) {
-        // Whether there are as many is known before room is made for them.
+        // `read_vec` checks the bounds before it allocates.
         let len = usize::try_from(len).unwrap_or(usize::MAX);
         return span.memory.read_vec(span.at, len).map(Bytes::from);
     }
@@ -54,7 +60,7 @@ pub fn pack(span: &MemorySpan) -> Result<Bytes> {
     Ok(bytes.into())
 }
 
-/// Copies elements in, as many as there are. More than there is room for is an error.
+/// Unpacks as many bytes as fit, and fails with `MPI_ERR_TRUNCATE` if there are more.
 pub fn unpack(span: &MemorySpan, bytes: &[u8]) -> Result<()> {
     let len = usize::try_from(span.bytes()).unwrap_or(usize::MAX).min(bytes.len());
     if len > 0 {
@@ -63,7 +69,7 @@ pub fn unpack(span: &MemorySpan, bytes: &[u8]) -> Result<()> {
     fits(bytes.len() as u64, span)
 }
 
-/// Copies elements from one place to another.
+/// Copies as many bytes as fit, and fails with `MPI_ERR_TRUNCATE` if there are more.
 pub fn copy(from: &MemorySpan, to: &MemorySpan) -> Result<()> {
     let len = from.bytes().min(to.bytes());
     if len > 0 && is_dense(from) && is_dense(to) {
@@ -87,7 +93,11 @@ fn fits(len: u64, span: &MemorySpan) -> Result<()> {
         true => Ok(()),
         false => Err(MpiError::new(
             c::MPI_ERR_TRUNCATE,
-            format!("a collective brings {len} bytes, and there is room for {}", span.bytes()),
+            format!(
+                "the collective delivered {}, but the receive buffer holds only {}",
+                counted(len, "byte"),
+                span.bytes()
+            ),
         )),
     }
 }

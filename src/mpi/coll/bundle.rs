@@ -1,21 +1,21 @@
-//! Blocks of several ranks in one message. Where all blocks are of one length they lie one after the
-//! other; else their lengths come first.
+//! Bundles: the blocks of several ranks in one message. Blocks of a uniform length are
+//! concatenated. Otherwise, a header with all their lengths comes first.
 
 use bytes::Bytes;
 
 use crate::mpi::constants as c;
 use crate::mpi::error::{MpiError, Result};
 
-/// Bytes of a length.
+/// The size of one length in the header.
 const LENGTH: usize = 8;
 
-/// How long a bundle of these blocks is.
+/// Returns the size of a bundle of blocks with these lengths.
 pub fn len(lens: impl IntoIterator<Item = u64>, equal: Option<u64>) -> u64 {
     let header = if equal.is_some() { 0 } else { LENGTH as u64 };
     lens.into_iter().map(|len| len.saturating_add(header)).fold(0, u64::saturating_add)
 }
 
-/// Puts blocks together.
+/// Encodes blocks as a bundle.
 pub fn join(blocks: &[Bytes], equal: Option<u64>) -> Result<Bytes> {
     if let Some(len) = equal {
         blocks.iter().try_for_each(|block| super::due(block.len() as u64, len))?;
@@ -31,10 +31,13 @@ pub fn join(blocks: &[Bytes], equal: Option<u64>) -> Result<Bytes> {
     Ok(bytes.into())
 }
 
-/// Takes so many blocks apart.
+/// Decodes a bundle of `count` blocks.
 pub fn split(bundle: &Bytes, count: usize, equal: Option<u64>) -> Result<Vec<Bytes>> {
     let strange = || {
-        MpiError::new(c::MPI_ERR_TRUNCATE, "a node gave other blocks to a collective than are due")
+        MpiError::new(
+            c::MPI_ERR_TRUNCATE,
+            "mismatched sizes in a collective: a node sent blocks of unexpected lengths",
+        )
     };
     let (lens, mut rest) = match equal {
         Some(len) => (vec![len; count], bundle.clone()),

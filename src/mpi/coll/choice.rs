@@ -1,5 +1,12 @@
-//! Chooses the algorithm of a collective by the number of ranks and bytes: trees and doubling for
-//! few bytes, rings and pieces for many.
+//! Selects the algorithm for a collective from the number of ranks and the size of the data.
+//!
+//! | collective | small data | large data |
+//! |---|---|---|
+//! | broadcast | binomial tree | scatter, then ring allgather (van de Geijn) |
+//! | gather, scatter | binomial tree | linear |
+//! | allgather | Bruck | ring |
+//! | reduce | binomial tree | reduce-scatter, then gather (Rabenseifner) |
+//! | allreduce | recursive doubling | reduce-scatter, then ring allgather (Rabenseifner) |
 
 use bytes::Bytes;
 
@@ -8,10 +15,10 @@ use super::tree::{cut, slice};
 use super::{CollectivePeers, SMALL, ring, tree};
 use crate::mpi::error::Result;
 
-/// Longest block that goes through other ranks, in bytes.
+/// The largest block, in bytes, that is forwarded through intermediate ranks.
 const BLOCK: u64 = 4 << 10;
 
-/// Bytes of the root at all; `mine` are those of the root.
+/// Broadcasts `len` bytes. Only the root passes `data`.
 pub async fn bcast(
     peers: &CollectivePeers,
     root: u32,
@@ -21,15 +28,16 @@ pub async fn bcast(
     if len <= 16 * SMALL || peers.size() <= 2 {
         return tree::bcast(peers, root, mine, len).await;
     }
-    // Pieces go out once, then around.
+    // Scatter one segment to each rank, then pass the segments around the ring.
     let lens = ring::shares(len, 1, peers.size());
     let mine = mine.map(|bytes| cut(&bytes, &lens));
-    let most = lens.get(peers.me as usize).copied().unwrap_or(0);
+    let most = lens[peers.me as usize];
     let piece = out(peers, root, mine, most).await?;
     Ok(ring::allgather(peers, piece, &lens).await?.concat().into())
 }
 
-/// A piece for each from the root, of at most so many bytes.
+/// Sends each rank its block directly from the root, and returns this rank's block of at most
+/// `max_len` bytes.
 async fn out(
     peers: &CollectivePeers,
     root: u32,
@@ -38,17 +46,20 @@ async fn out(
 ) -> Result<Bytes> {
     match mine {
         Some(pieces) => {
-            let own = pieces.get(peers.me as usize).cloned().unwrap_or_default();
+            let own = pieces[peers.me as usize].clone();
             let all = (0..).zip(pieces).filter(|(rank, _)| *rank != peers.me);
             peers.exchange(all.collect(), &[]).await?;
             Ok(own)
         }
-        None => Ok(peers.exchange(Vec::new(), &[(root, most)]).await?.pop().unwrap_or_default()),
+        None => {
+            let mut blocks = peers.exchange(Vec::new(), &[(root, most)]).await?;
+            Ok(blocks.pop().expect("an exchange returns one block for each receive"))
+        }
     }
 }
 
-/// The blocks of all, in order, at the root. `lens` has their lengths where all know them; else the
-/// root knows how long they are at most.
+/// Returns all blocks on the root, in rank order. If `lens_known`, every rank passes the exact
+/// lengths. Otherwise, only the root passes `lens`, as upper bounds.
 pub async fn gather(
     peers: &CollectivePeers,
     root: u32,
@@ -57,7 +68,7 @@ pub async fn gather(
     known: bool,
 ) -> Result<Option<Vec<Bytes>>> {
     if known {
-        super::due(mine.len() as u64, lens.get(peers.me as usize).copied().unwrap_or(0))?;
+        super::due(mine.len() as u64, lens[peers.me as usize])?;
         if lens.iter().all(|len| *len <= BLOCK) {
             return tree::gather(peers, root, mine, lens).await;
         }
@@ -72,8 +83,8 @@ pub async fn gather(
     Ok(Some(blocks))
 }
 
-/// The block that the root has for this one; `mine` are the root's. `lens` has their lengths where
-/// all know them, else each knows how long its own is at most.
+/// Returns this rank's block. Only the root passes `data`. If `lens_known`, every rank passes the
+/// exact lengths. Otherwise, each knows only an upper bound for its own block.
 pub async fn scatter(
     peers: &CollectivePeers,
     root: u32,
@@ -83,23 +94,20 @@ pub async fn scatter(
 ) -> Result<Bytes> {
     match known && lens.iter().all(|len| *len <= BLOCK) {
         true => tree::scatter(peers, root, mine, lens).await,
-        false => {
-            let most = lens.get(peers.me as usize).copied().unwrap_or(0);
-            out(peers, root, mine, most).await
-        }
+        false => out(peers, root, mine, lens[peers.me as usize]).await,
     }
 }
 
-/// The blocks of all at all; `lens` has their lengths.
+/// Returns the blocks of all ranks, whose lengths are `lens`.
 pub async fn allgather(peers: &CollectivePeers, mine: Bytes, lens: &[u64]) -> Result<Vec<Bytes>> {
-    let mine = super::exactly(mine, lens.get(peers.me as usize).copied().unwrap_or(0))?;
+    let mine = super::exactly(mine, lens[peers.me as usize])?;
     match lens.iter().all(|len| *len <= BLOCK) {
         true => ring::allgather_short(peers, mine, lens).await,
         false => ring::allgather(peers, mine, lens).await,
     }
 }
 
-/// The bytes of all combined, at the root.
+/// Reduces the data of all ranks, and returns the result on the root.
 pub async fn reduce(
     peers: &CollectivePeers,
     root: u32,
@@ -116,7 +124,7 @@ pub async fn reduce(
     Ok(pieces.map(|pieces| slice(&pieces.concat().into(), 0, len)))
 }
 
-/// The bytes of all combined, at all.
+/// Reduces the data of all ranks, and returns the result on every rank.
 pub async fn allreduce(peers: &CollectivePeers, mine: Bytes, combine: &Combiner) -> Result<Bytes> {
     match mine.len() as u64 <= SMALL || peers.size() <= 2 {
         true => tree::allreduce(peers, mine, combine).await,

@@ -1,4 +1,4 @@
-//! How a collective combines elements: by an operation of ours, or by one of the program.
+//! Applies the operation of a reduction, which is either predefined or user-defined.
 
 use std::sync::Arc;
 
@@ -10,41 +10,37 @@ use crate::mpi::error::{MpiError, Result};
 use crate::mpi::ops::ReductionOp;
 use crate::mpi::types::{BasicType, Datatype};
 
-/// An operation of the program.
+/// An operation that the program created with `MPI_Op_create`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct UserOp {
-    /// Its function, by its place in the table.
+    /// Its index in the program's function table.
     pub function: u32,
-    /// Whether the order of operands does not matter.
     pub commutes: bool,
-    /// Whether its count is an `MPI_Count`.
+    /// Whether the function takes its count as an `MPI_Count`.
     pub large: bool,
 }
 
-/// The operation that combines elements.
+/// A reduction operation, bound to a datatype.
 #[derive(Debug, Clone)]
 pub enum Combiner {
-    /// One of ours.
+    /// A predefined operation, which the host computes.
     Builtin(ReductionOp, BasicType),
-    /// One of the program, which its rank calls.
+    /// A user-defined operation, which only the program's own rank can call.
     User(Arc<UserCall>),
 }
 
-/// What the program's function is given.
+/// A user-defined operation with everything that is needed to call it.
 #[derive(Debug)]
 pub struct UserCall {
-    /// Where the rank looks for such work.
+    /// Where the rank picks up requests to call the function.
     pub queue: Arc<UserOpQueue>,
-    /// The function.
     pub op: UserOp,
-    /// The elements' type.
     pub datatype: Datatype,
-    /// Its handle.
+    /// The handle of `datatype`, which is passed to the function.
     pub handle: i32,
 }
 
 impl Combiner {
-    /// Whether the order of operands does not matter.
     pub fn commutes(&self) -> bool {
         match self {
             Self::Builtin(op, _) => op.commutes(),
@@ -52,7 +48,7 @@ impl Combiner {
         }
     }
 
-    /// Bytes of an element.
+    /// Returns the packed size of one element in bytes.
     pub fn element(&self) -> u64 {
         match self {
             Self::Builtin(_, basic) => basic.size(),
@@ -60,7 +56,7 @@ impl Combiner {
         }
     }
 
-    /// `input` and `inout` combined, in this order.
+    /// Returns `input op inout`, element by element.
     pub async fn apply(&self, input: &Bytes, inout: Vec<u8>) -> Result<Vec<u8>> {
         let mut inout = inout;
         match self {
@@ -68,9 +64,14 @@ impl Combiner {
             Self::User(user) if !inout.is_empty() => {
                 let (job, reply) = UserOpJob::new(user.clone(), input.clone(), inout);
                 user.queue.push(job);
-                let gone = || MpiError::new(c::MPI_ERR_OTHER, "the operation's rank ended");
+                let gone = || {
+                    MpiError::new(
+                        c::MPI_ERR_OTHER,
+                        "the rank exited before it ran the user-defined operation",
+                    )
+                };
                 return reply.await.map_err(|_| gone())?.map_err(|class| {
-                    MpiError::new(class, "the operation's function could not be called")
+                    MpiError::new(class, "failed to call the user-defined operation")
                 });
             }
             Self::User(_) => {}
@@ -78,18 +79,18 @@ impl Combiner {
         Ok(inout)
     }
 
-    /// All these combined, in order.
+    /// Reduces the operands in order. There must be at least one.
     pub async fn all(&self, parts: Vec<Bytes>) -> Result<Bytes> {
         let mut parts = parts.into_iter();
         match self {
             Self::Builtin(op, basic) => {
-                // These commute, so that one sum takes in the others from the first to the last.
-                let mut sum: Vec<u8> = parts.next().unwrap_or_default().into();
+                // Predefined operations commute, so the first operand can be the accumulator.
+                let mut sum: Vec<u8> = parts.next().expect("every rank has an operand").into();
                 parts.for_each(|part| op.apply(*basic, &part, &mut sum));
                 Ok(sum.into())
             }
             Self::User(_) => {
-                let mut sum = parts.next_back().unwrap_or_default();
+                let mut sum = parts.next_back().expect("every rank has an operand");
                 while let Some(part) = parts.next_back() {
                     sum = self.apply(&part, sum.into()).await?.into();
                 }

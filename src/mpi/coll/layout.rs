@@ -1,24 +1,23 @@
-//! Which ranks of a group share a node, and who leads them. Pure.
+//! The placement of a group's ranks on nodes, and the choice of node leaders.
 
 use crate::id::NodeId;
 use crate::mpi::group::ProcessGroup;
 
-/// Where the ranks of a group are, as one of them sees it.
+/// The placement of a group, as one of its ranks sees it. Nodes are numbered in the order of their
+/// lowest ranks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupLayout {
-    /// The ranks of each node, in order; the nodes in the order of their first ranks.
+    /// The ranks on each node, in ascending order.
     nodes: Vec<Vec<u32>>,
-    /// The node of each rank, and which of its ranks that is.
+    /// For each rank, its node and its index among the ranks of that node.
     places: Vec<(u32, u32)>,
-    /// This rank's node.
     here: u32,
-    /// The world's ranks on this node.
     near: ProcessGroup,
     in_order: bool,
 }
 
 impl GroupLayout {
-    /// Of a group, for one of its ranks; `node_of` has the node of a rank of the world.
+    /// Computes the layout for rank `me`. `node_of` maps a world rank to its node.
     pub fn new(group: &ProcessGroup, me: u32, node_of: impl Fn(u32) -> Option<NodeId>) -> Self {
         let (mut known, mut nodes) = (Vec::new(), Vec::<Vec<u32>>::new());
         let mut places = Vec::with_capacity(group.members().len());
@@ -29,66 +28,59 @@ impl GroupLayout {
                 nodes.push(Vec::new());
                 nodes.len() - 1
             });
-            if let Some(ranks) = nodes.get_mut(at) {
-                places.push((number(at), number(ranks.len())));
-                ranks.push(rank);
-            }
+            places.push((number(at), number(nodes[at].len())));
+            nodes[at].push(rank);
         }
-        let here = places.get(me as usize).map_or(0, |(node, _)| *node);
+        let (here, _) = places[me as usize];
         let in_order = nodes.iter().flatten().copied().eq(0..group.size());
-        let near = nodes.get(here as usize).into_iter().flatten();
+        let near = nodes[here as usize].iter();
         let near = ProcessGroup::new(near.filter_map(|rank| group.world_rank(*rank)).collect());
         Self { nodes, places, here, near, in_order }
     }
 
-    /// How many nodes there are.
     pub fn count(&self) -> u32 {
         number(self.nodes.len())
     }
 
-    /// The ranks of each node.
     pub fn nodes(&self) -> &[Vec<u32>] {
         &self.nodes
     }
 
-    /// The ranks of a node.
     pub fn ranks(&self, node: u32) -> &[u32] {
-        self.nodes.get(node as usize).map_or(&[], Vec::as_slice)
+        &self.nodes[node as usize]
     }
 
-    /// This rank's node.
     pub fn here(&self) -> u32 {
         self.here
     }
 
-    /// The ranks of the world on this node, in the order of [`Self::ranks`].
+    /// Returns the ranks on this node as a group, in the order of [`Self::ranks`].
     pub fn near(&self) -> &ProcessGroup {
         &self.near
     }
 
-    /// The node of a rank, and which of the node's ranks it is.
+    /// Returns a rank's node, and its index among the ranks of that node.
     pub fn place(&self, rank: u32) -> (u32, u32) {
-        self.places.get(rank as usize).copied().unwrap_or_default()
+        self.places[rank as usize]
     }
 
-    /// Whether the ranks of the nodes, one node after the other, are those of the group in order.
+    /// Whether each node has a consecutive range of ranks, so that reducing node by node preserves
+    /// the order of operands.
     pub fn is_in_order(&self) -> bool {
         self.in_order
     }
 
-    /// Who leads each node: its first rank, but the root on its own.
+    /// Returns the leader of each node: its lowest rank, or the root if that is on the node.
     pub fn leaders(&self, root: Option<u32>) -> Vec<u32> {
         let mut leaders: Vec<u32> =
             self.nodes.iter().filter_map(|ranks| ranks.first()).copied().collect();
-        if let Some(root) = root
-            && let Some(leader) = leaders.get_mut(self.place(root).0 as usize)
-        {
-            *leader = root;
+        if let Some(root) = root {
+            leaders[self.place(root).0 as usize] = root;
         }
         leaders
     }
 
-    /// What there is for each rank, as what there is for each node.
+    /// Groups per-rank items by node.
     pub fn by_node<T: Clone>(&self, of: &[T]) -> Vec<Vec<T>> {
         let some = |ranks: &Vec<u32>| {
             ranks.iter().filter_map(|rank| of.get(*rank as usize).cloned()).collect()
@@ -106,7 +98,7 @@ mod tests {
     use super::*;
 
     fn layout(nodes: &[u64], me: u32) -> GroupLayout {
-        // The ranks of the world are those of the group, backwards.
+        // The group has the world ranks in reverse order.
         let last = number(nodes.len()) - 1;
         let group = ProcessGroup::new((0..=last).rev().collect());
         GroupLayout::new(&group, me, |world| Some(NodeId(nodes[(last - world) as usize])))

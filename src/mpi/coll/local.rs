@@ -1,5 +1,8 @@
-//! Collectives among ranks of one node that only move elements: each copies what is for it out of
-//! the memory of the others.
+//! Data-movement collectives among the ranks of one node. Each rank publishes its send buffers, and
+//! copies its own blocks directly from the others.
+//!
+//! Small blocks are published as copies, so that their sender can return at once. For large ones,
+//! the sender waits until its readers have finished.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +13,6 @@ use crate::mpi::constants as c;
 use crate::mpi::engine::MemorySpan;
 use crate::mpi::error::{MpiError, Result};
 
-/// Runs one of them.
 pub async fn run(room: &Attendance<'_>, me: u32, work: &CollectiveWork) -> Result<()> {
     match work {
         CollectiveWork::Barrier => {
@@ -53,14 +55,14 @@ pub async fn run(room: &Attendance<'_>, me: u32, work: &CollectiveWork) -> Resul
             readers(room, send).await
         }
         CollectiveWork::Alltoall { send: None, receive, .. } => {
-            // What comes takes the place of what goes.
+            // In place: the received blocks overwrite the sent ones, so publish copies.
             let copies: Result<Vec<_>> =
                 receive.iter().map(|span| pack(span).map(ContributedPiece::Bytes)).collect();
             room.give(Contribution::of(copies?));
             take_all(room, me, receive, false).await
         }
         CollectiveWork::Neighbours { send, receive } => neighbours(room, me, send, receive).await,
-        _ => Err(MpiError::unsupported("this collective between groups of one node")),
+        _ => Err(MpiError::unsupported("this collective among the ranks of one node")),
     }
 }
 
@@ -87,12 +89,12 @@ async fn gather(
     take_all(room, me, receive, send.is_none()).await
 }
 
-/// Offers one piece to all ranks; a short one as a copy.
+/// Publishes one block for all ranks. Returns whether this rank is the last to arrive.
 async fn give(room: &Attendance<'_>, span: &MemorySpan) -> Result<bool> {
     Ok(room.give(Contribution::of(vec![piece(span)?])))
 }
 
-/// The piece that a rank offers: its elements, or a copy of few.
+/// Returns a copy of a small buffer, or a reference to a large one.
 pub fn piece(span: &MemorySpan) -> Result<ContributedPiece> {
     match span.bytes() <= SMALL {
         true => pack(span).map(ContributedPiece::Bytes),
@@ -100,10 +102,11 @@ pub fn piece(span: &MemorySpan) -> Result<ContributedPiece> {
     }
 }
 
+/// Returns copies of the buffers if they are small in total, or else references to all of them.
 pub fn pieces<'s>(
     spans: impl IntoIterator<Item = &'s MemorySpan, IntoIter: Clone>,
 ) -> Result<Vec<ContributedPiece>> {
-    // Copies only where all are short, so that they can be waited for together.
+    // All or none are copies, so that the sender has only one condition to wait for.
     let spans = spans.into_iter();
     match spans.clone().map(MemorySpan::bytes).sum::<u64>() <= SMALL {
         true => spans.map(|span| pack(span).map(ContributedPiece::Bytes)).collect(),
@@ -111,7 +114,7 @@ pub fn pieces<'s>(
     }
 }
 
-/// Each rank takes from those that have something for it, in the order in which they have it.
+/// Each rank reads the blocks that its neighbours address to it, in the order of their buffers.
 async fn neighbours(
     room: &Attendance<'_>,
     me: u32,
@@ -128,8 +131,13 @@ async fn neighbours(
         room.until(MeetingNeed::Arrived(*from)).await?;
         let gift = room.gift(*from)?;
         let nth: &mut usize = taken.entry(from).or_default();
-        // The neighbour has nothing more for this rank, so the topologies differ.
-        let none = || MpiError::new(c::MPI_ERR_TOPOLOGY, "a neighbour has nothing for this rank");
+        // The neighbour has no further block for this rank, so their topologies differ.
+        let none = || {
+            MpiError::new(
+                c::MPI_ERR_TOPOLOGY,
+                "mismatched topologies: a neighbour sent no block to this rank",
+            )
+        };
         take_piece(gift.pieces_to(me).nth(*nth).ok_or_else(none)?, into)?;
         *nth += 1;
     }
@@ -142,7 +150,8 @@ async fn neighbours(
     Ok(())
 }
 
-/// Waits for the ranks that read this rank's memory.
+/// Marks this rank as finished. If it published references to `buffers`, waits until all ranks have
+/// finished reading them.
 pub async fn readers(
     room: &Attendance<'_>,
     of: impl IntoIterator<Item = &MemorySpan>,
@@ -160,7 +169,7 @@ async fn take(room: &Attendance<'_>, from: u32, me: u32, into: &MemorySpan) -> R
     gift.piece(me).map_or(Ok(()), |piece| take_piece(piece, into))
 }
 
-/// Takes one piece.
+/// Copies a published block into a receive buffer.
 pub fn take_piece(piece: &ContributedPiece, into: &MemorySpan) -> Result<()> {
     match piece {
         ContributedPiece::Bytes(bytes) => unpack(into, bytes),
@@ -168,7 +177,7 @@ pub fn take_piece(piece: &ContributedPiece, into: &MemorySpan) -> Result<()> {
     }
 }
 
-/// Takes the pieces of all ranks, the own first unless it is in place.
+/// Reads one block from every rank, starting with this rank's own unless that is in place.
 async fn take_all(
     room: &Attendance<'_>,
     me: u32,

@@ -1,5 +1,8 @@
-//! The meeting of a node's ranks for a collective: each says where its elements are, and waits for
-//! what it needs of the others. Then they copy or combine directly in memory.
+//! The shared state through which the ranks of one node run a collective.
+//!
+//! Each rank joins, publishes a [`Contribution`] that describes its buffers, and waits for the
+//! [`WaitCondition`] that it needs. The ranks then copy or reduce directly between their memories.
+//! If the collective fails, every wait whose condition is not met returns the error.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -15,32 +18,32 @@ use crate::mpi::error::{MpiError, Result};
 use crate::mpi::group::ProcessGroup;
 use crate::mpi::turns;
 
-/// Which collective: its context, its tag, which start of a persistent one, and the first rank of
-/// the group, as `MPI_COMM_SELF` has one context on all ranks.
+/// Identifies a collective by its context, its tag, the start count of a persistent collective, and
+/// the first world rank of the group on this node.
 pub type MeetingKey = (u64, i32, u32, u32);
 
-/// What a rank offers to another one.
+/// Data that one rank makes available to others.
 #[derive(Debug, Clone)]
 pub enum ContributedPiece {
-    /// A copy.
+    /// @42xc
     Bytes(Bytes),
-    /// Where it is. It stays there until all have finished.
+    /// A reference to the rank's memory, which must not change until its readers have finished.
     Span(MemorySpan),
 }
 
-/// What a rank offers to the others.
+/// What a rank publishes for the others.
 #[derive(Debug, Default)]
 pub struct Contribution {
-    /// One piece for everybody, or one for each.
+    /// One block for all ranks, or one block for each.
     pub pieces: Vec<ContributedPiece>,
-    /// For whom they are, where there are not as many for each.
+    /// The destination of each block, in a neighbourhood collective.
     pub to: Vec<u32>,
-    /// Where its part of what is combined goes.
+    /// The rank's receive buffer, if another rank needs to fill or measure it.
     pub into: Option<MemorySpan>,
 }
 
 impl Contribution {
-    /// The piece for a rank.
+    /// Returns the block for a rank.
     pub fn piece(&self, rank: u32) -> Option<&ContributedPiece> {
         match &self.pieces[..] {
             [one] => Some(one),
@@ -48,55 +51,54 @@ impl Contribution {
         }
     }
 
-    /// All pieces that say that they are for a rank.
+    /// Returns the blocks that are addressed to a rank.
     pub fn pieces_to(&self, rank: u32) -> impl Iterator<Item = &ContributedPiece> {
         self.to.iter().zip(&self.pieces).filter(move |(to, _)| **to == rank).map(|(_, piece)| piece)
     }
 
-    /// One piece for everybody, or one for each, and no more.
+    /// Creates a contribution of one block for all ranks, or one block for each.
     pub fn of(pieces: Vec<ContributedPiece>) -> Self {
         Self { pieces, ..Self::default() }
     }
 }
 
-/// What a rank waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MeetingNeed {
-    /// That this one has come.
+    /// This rank has published its contribution.
     Arrived(u32),
-    /// That all have.
+    /// All ranks have published their contributions.
     AllArrived,
-    /// That this one has finished.
+    /// This rank has finished reading.
     Finished(u32),
-    /// That all have.
+    /// All ranks have finished reading.
     AllFinished,
-    /// That everything is combined.
+    /// The reduction is complete.
     Combined,
-    /// That the leader has published the result.
+    /// The leader has published the result.
     Told,
 }
 
-/// The meetings of a world on one node.
+/// The collectives in progress among a world's ranks on this node.
 #[derive(Debug, Default)]
 pub struct Meetings {
     rooms: Mutex<HashMap<MeetingKey, Arc<Meeting>>>,
     any_failed: AtomicBool,
+    /// The error class for each world rank that has exited.
     failed: Mutex<BTreeMap<u32, i32>>,
     closed: AtomicBool,
 }
 
-/// One.
 #[derive(Debug)]
 pub struct Meeting {
     group: ProcessGroup,
     state: Mutex<MeetingState>,
-    /// Counts changes of the state, so that a rank can see without a lock that nothing changed.
+    /// Counts changes to `state`, so that a rank can busy-poll without locking it.
     changes: AtomicU64,
-    /// The next piece of work of those that all share.
+    /// The next unclaimed segment of a large reduction.
     pub next: AtomicU64,
-    /// Pieces of work that are done.
+    /// The number of segments that have been reduced.
     pub done: AtomicU64,
-    /// What is combined for the leader.
+    /// The node's partial result, for its leader.
     pub sum: Mutex<Vec<u8>>,
 }
 
@@ -109,13 +111,13 @@ struct MeetingState {
     left: usize,
     combined: bool,
     told: Option<Arc<Contribution>>,
-    /// The class of what went wrong, once something did.
+    /// The error class, once the collective has failed.
     class: Option<i32>,
     waiting: Vec<(u32, MeetingNeed, Waker)>,
 }
 
 impl Meetings {
-    /// Comes to a meeting of a group, as this rank of it.
+    /// Joins a collective as rank `me` of `group`, and creates it if this is the first rank.
     pub fn attend<'m>(&'m self, key: MeetingKey, group: &ProcessGroup, me: u32) -> Attendance<'m> {
         let size = group.size() as usize;
         let mut rooms = self.rooms.lock();
@@ -150,8 +152,8 @@ impl Meetings {
         }
     }
 
-    /// A rank of the world has ended: ranks that wait for it, now or later, get this class of
-    /// error.
+    /// Records that a world rank has exited. Current and future collectives that need it fail with
+    /// this error class.
     pub fn rank_failed(&self, world_rank: u32, class: i32) {
         self.failed.lock().entry(world_rank).or_insert(class);
         self.any_failed.store(true, Ordering::Release);
@@ -159,8 +161,7 @@ impl Meetings {
         rooms.iter().for_each(|room| room.lost(world_rank, class));
     }
 
-    /// A communicator, by its context, cannot be used any more: ranks that wait in it get this
-    /// class of error.
+    /// Fails the collectives in progress in a context with this error class.
     pub fn context_failed(&self, context: u64, class: i32) {
         let rooms = self.rooms.lock();
         let of = rooms.iter().filter(|(key, _)| key.0 == context);
@@ -169,36 +170,34 @@ impl Meetings {
         of.iter().for_each(|room| room.fail(class));
     }
 
-    /// Ranks exchange messages instead.
+    /// Makes all collectives use messages instead of shared memory.
     pub fn close(&self) {
         self.closed.store(true, Ordering::Release);
     }
 
-    /// Whether they do.
     pub fn are_closed(&self) -> bool {
         self.closed.load(Ordering::Relaxed)
     }
 
-    /// How many are held.
+    /// Returns the number of collectives in progress.
     pub fn len(&self) -> usize {
         self.rooms.lock().len()
     }
 
-    /// Whether none is.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
 impl Meeting {
-    /// Something failed: the class of error for all that wait.
+    /// Fails the collective and wakes all waiting ranks. The first error class wins.
     pub fn fail(&self, class: i32) {
         let mut state = self.state.lock();
         state.class.get_or_insert(class);
         self.changed(&mut state);
     }
 
-    /// A rank of the world has ended. If it had finished here, the meeting does not need it.
+    /// Fails the collective if the rank that has exited is a participant and had not finished.
     fn lost(&self, world_rank: u32, class: i32) {
         let Some(rank) = self.group.rank_of(world_rank) else { return };
         if !self.state.lock().met(MeetingNeed::Finished(rank)) {
@@ -231,7 +230,7 @@ impl MeetingState {
         }
     }
 
-    /// Wakes those who have what they need.
+    /// Wakes the ranks whose condition is met, or all of them after a failure.
     fn wake(&mut self) {
         if self.waiting.is_empty() {
             return;
@@ -246,30 +245,28 @@ impl MeetingState {
     }
 }
 
-/// A rank at a meeting. If this is dropped before it has finished, it counts as failed.
+/// One rank's handle to a collective. Dropping it without [`Self::leave`] fails the collective.
 #[derive(Debug)]
 pub struct Attendance<'m> {
     meetings: &'m Meetings,
     meeting: Arc<Meeting>,
     key: MeetingKey,
     me: u32,
-    /// Changes up to which it has looked.
+    /// The value of `changes` at the latest poll.
     seen: AtomicU64,
     ended: bool,
 }
 
 impl Attendance<'_> {
-    /// The meeting.
     pub fn meeting(&self) -> &Meeting {
         &self.meeting
     }
 
-    /// How many meet.
     pub fn size(&self) -> u32 {
         self.meeting.group.size()
     }
 
-    /// Offers something. Returns whether this rank is the last to do so.
+    /// Publishes this rank's contribution. Returns whether this rank is the last to arrive.
     pub fn give(&self, gift: Contribution) -> bool {
         let mut state = self.meeting.state.lock();
         let Some(place) = state.gifts.get_mut(self.me as usize) else { return false };
@@ -280,7 +277,7 @@ impl Attendance<'_> {
         state.met(MeetingNeed::AllArrived)
     }
 
-    /// Waits for something.
+    /// Waits until a condition is met or the collective fails.
     pub async fn until(&self, need: MeetingNeed) -> Result<()> {
         self.seen.store(u64::MAX, Ordering::Relaxed);
         std::future::poll_fn(|context| self.poll(need, context)).await
@@ -313,19 +310,19 @@ impl Attendance<'_> {
         Poll::Pending
     }
 
-    /// What a rank brought.
+    /// Returns the contribution of a rank that has arrived.
     pub fn gift(&self, rank: u32) -> Result<Arc<Contribution>> {
         self.meeting.check()?;
         let gift = self.meeting.state.lock().gifts.get(rank as usize).cloned().flatten();
         gift.ok_or_else(|| failed(c::MPI_ERR_INTERN))
     }
 
-    /// What all brought.
+    /// Returns the contributions that have been published, in rank order.
     pub fn gifts(&self) -> Vec<Arc<Contribution>> {
         self.meeting.state.lock().gifts.iter().flatten().cloned().collect()
     }
 
-    /// This rank has taken what it needs.
+    /// Reports that this rank has finished reading from the others.
     pub fn finish(&self) {
         let mut state = self.meeting.state.lock();
         if let Some(finished) = state.finished.get_mut(self.me as usize)
@@ -336,28 +333,29 @@ impl Attendance<'_> {
         }
     }
 
-    /// Everything is combined.
+    /// Reports that the reduction is complete.
     pub fn combined(&self) {
         let mut state = self.meeting.state.lock();
         state.combined = true;
         self.meeting.changed(&mut state);
     }
 
-    /// Publishes the result to all, as their leader.
+    /// Publishes the result to the other ranks. Called by the leader.
     pub fn tell(&self, gift: Contribution) {
         let mut state = self.meeting.state.lock();
         state.told.get_or_insert_with(|| Arc::new(gift));
         self.meeting.changed(&mut state);
     }
 
-    /// Waits for the result of the leader.
+    /// Waits for the leader's result.
     pub async fn hear(&self) -> Result<Arc<Contribution>> {
         self.until(MeetingNeed::Told).await?;
         let told = self.meeting.state.lock().told.clone();
         told.ok_or_else(|| failed(c::MPI_ERR_INTERN))
     }
 
-    /// This rank could not do its part. Ranks that need its piece get this class of error.
+    /// Reports an error on this rank. The collective fails unless the rank has already published
+    /// its contribution.
     pub fn withdraw(&self, class: i32) {
         let brought =
             self.meeting.state.lock().gifts.get(self.me as usize).is_some_and(Option::is_some);
@@ -366,7 +364,7 @@ impl Attendance<'_> {
         }
     }
 
-    /// Leaves. Copies that this rank offered stay for the others.
+    /// Leaves the collective. Copies that this rank published remain available to the others.
     pub fn leave(mut self) {
         self.ended = true;
     }
@@ -391,5 +389,5 @@ impl Drop for Attendance<'_> {
 }
 
 fn failed(class: i32) -> MpiError {
-    MpiError::new(class, "a rank of this node ended during a collective, or could not do its part")
+    MpiError::new(class, "a rank on this node exited or failed during the collective")
 }

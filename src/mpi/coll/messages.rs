@@ -1,11 +1,10 @@
-//! Collectives whose ranks all exchange messages, whatever nodes they are on.
+//! Flat collectives, in which all ranks exchange messages regardless of their nodes.
 
 use super::buffers::{pack, unpack};
 use super::{CollectivePeers, CollectivePlan, CollectiveRoot, CollectiveWork, choice, ring, tree};
 use crate::mpi::engine::MemorySpan;
 use crate::mpi::error::Result;
 
-/// Runs one.
 pub async fn run(plan: &CollectivePlan) -> Result<()> {
     let peers = CollectivePeers::inside(plan);
     let (me, size) = (peers.me, peers.size());
@@ -67,7 +66,7 @@ async fn combine(peers: &CollectivePeers, work: &CollectiveWork) -> Result<()> {
         }
         CollectiveWork::ReduceScatter { send, receive, counts, combine } => {
             let element = combine.element();
-            // Which fails if they are more than any memory has.
+            // This fails first if the counts exceed any guest memory.
             let mine = pack(send)?;
             let lens: Vec<_> = counts.iter().map(|count| count.saturating_mul(element)).collect();
             unpack(receive, &ring::reduce_scatter(peers, &mine, &lens, combine).await?)
@@ -78,12 +77,12 @@ async fn combine(peers: &CollectivePeers, work: &CollectiveWork) -> Result<()> {
                 None => Ok(()),
             }
         }
-        // Such roots are those of intercommunicators.
+        // Other kinds of root occur only on intercommunicators.
         _ => Ok(()),
     }
 }
 
-/// How long the blocks of all ranks are.
+/// Returns the length of each rank's block.
 fn lens(receive: &[MemorySpan], equal: Option<u64>, size: u32) -> Vec<u64> {
     match equal {
         Some(len) => vec![len; size as usize],
@@ -91,7 +90,7 @@ fn lens(receive: &[MemorySpan], equal: Option<u64>, size: u32) -> Vec<u64> {
     }
 }
 
-/// Puts blocks to where they go, but for the one that is in place.
+/// Unpacks each block into its receive buffer, except the one that is in place.
 pub fn put(receive: &[MemorySpan], blocks: &[bytes::Bytes], in_place: Option<u32>) -> Result<()> {
     for (rank, (span, bytes)) in (0..).zip(receive.iter().zip(blocks)) {
         if Some(rank) != in_place {

@@ -1,18 +1,20 @@
-//! Collectives: what the ranks of a communicator do together.
+//! Collective operations.
 //!
-//! A call becomes a [`CollectiveWork`], which knows where elements lie; it runs as a future, awaited by the
-//! call or by a task of its own. Who does what depends on where the ranks are:
+//! An MPI call becomes a [`CollectivePlan`], which runs as a future. A blocking call awaits it, and
+//! a non-blocking call spawns it as a task. The strategy depends on where the ranks are:
 //!
-//! | ranks | part | how |
+//! | ranks | module | strategy |
 //! |---|---|---|
-//! | all on one node | [`local`], [`reducing`] | they meet in memory ([`meeting`]) and copy from each other |
-//! | on several nodes | [`nodes`] | those of a node meet in memory; their leaders exchange messages |
-//! | the same, where that does not pay or would break the order of ranks | [`messages`] | all exchange messages |
-//! | two groups | [`across`] | messages |
+//! | on one node | [`local`], [`local_reduce`] | direct copies, coordinated through [`shared_memory`] |
+//! | on several nodes | [`hierarchical`] | shared memory within a node, and messages between node leaders |
+//! | on several nodes, if leaders would be slower or reorder operands | [`flat`] | messages between all ranks |
+//! | in the two groups of an intercommunicator | [`intercomm`] | messages |
 //!
-//! Messages go by trees and by doubling ([`tree`]) where they are short, else in rings and by pieces
-//! ([`ring`]); [`choice`] picks by size and count. Every result is computed once, or in the same way by all who
-//! need it, so all ranks see the same bits. [`traffic`] says what a collective in memory counts for.
+//! Messages follow the classic algorithms: binomial trees and recursive doubling ([`tree`]) to
+//! minimise latency for small data, and rings and pairwise exchange ([`ring`]) to maximise
+//! bandwidth for large data. [`selection`] chooses between them. Every result of a reduction is
+//! computed once, or in the same order by every rank that needs it, so all ranks get identical
+//! bits. [`traffic`] accounts for the data that moves through shared memory.
 
 mod across;
 pub mod buffers;
@@ -48,25 +50,31 @@ use super::engine::{
 };
 use super::error::{MpiError, Result};
 use super::group::ProcessGroup;
+use crate::plural::counted;
 use combine::Combiner;
 
-/// Longest vector whose elements go through one place, in bytes.
+/// The largest buffer, in bytes, that counts as small. Within a node it is passed as a copy and
+/// reduced by one rank; between nodes it is reduced with a tree algorithm.
 const SMALL: u64 = 16 << 10;
-/// The bit of tags of what the ranks of one side of an intercommunicator tell each other.
+/// Set in the tags of messages within the local group of an intercommunicator.
 const INSIDE: i32 = 1 << 30;
 
 /// The root of a collective.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CollectiveRoot {
-    /// The rank in the group, or in the remote group of an intercommunicator.
+    /// A rank in the group, or in the remote group of an intercommunicator.
     At(u32),
-    /// This rank, whose data is for the remote group, or comes from it.
+    /// `MPI_ROOT`: this rank is the root of an intercommunicator collective.
     Me,
-    /// Another one of this side of an intercommunicator.
+    /// `MPI_PROC_NULL`: another rank of the local group is the root.
     Aside,
 }
 
-/// What a collective does.
+/// A collective operation with this rank's buffers.
+///
+/// `uniform_len` is the size of a block in bytes, or `None` in the `v` and `w` variants, whose
+/// blocks may differ. A buffer that is `MPI_IN_PLACE`, or not significant on this rank, is `None`
+/// or empty.
 #[derive(Debug, Clone)]
 pub enum CollectiveWork {
     Barrier,
@@ -74,8 +82,6 @@ pub enum CollectiveWork {
         root: CollectiveRoot,
         buffer: MemorySpan,
     },
-    /// `send` is none where the root's own is in place. `equal` is the bytes of a block when all
-    /// have as many.
     Gather {
         root: CollectiveRoot,
         send: Option<MemorySpan>,
@@ -93,13 +99,13 @@ pub enum CollectiveWork {
         receive: Vec<MemorySpan>,
         equal: Option<u64>,
     },
-    /// `send` is none when what is received replaces it.
     Alltoall {
         send: Option<Vec<MemorySpan>>,
         receive: Vec<MemorySpan>,
         equal: Option<u64>,
     },
-    /// With the ranks, in the order in which messages of one pair match.
+    /// Each buffer is paired with its neighbour's rank. Buffers for the same neighbour match in
+    /// order.
     Neighbours {
         send: Vec<(u32, MemorySpan)>,
         receive: Vec<(u32, MemorySpan)>,
@@ -115,7 +121,7 @@ pub enum CollectiveWork {
         receive: MemorySpan,
         combine: Combiner,
     },
-    /// With the elements of each rank.
+    /// `counts` is the number of result elements for each rank.
     ReduceScatter {
         send: MemorySpan,
         receive: MemorySpan,
@@ -130,43 +136,40 @@ pub enum CollectiveWork {
     },
 }
 
-/// A collective that can be run, by one rank.
+/// One rank's part in a collective, ready to run.
 #[derive(Debug)]
 pub struct CollectivePlan {
-    /// The rank's way to the others.
     pub endpoint: Arc<RankEndpoint>,
-    /// Among whom.
     pub comm: Arc<Communicator>,
-    /// What tells it from the others of the communicator.
+    /// Distinguishes this collective from the others on the communicator.
     pub tag: i32,
-    /// What to do.
     pub work: CollectiveWork,
 }
 
-/// A group whose ranks exchange the messages of one collective.
+/// The ranks that exchange the messages of one collective.
 #[derive(Debug, Clone)]
 pub struct CollectivePeers {
     endpoint: Arc<RankEndpoint>,
     context: u64,
     tag: i32,
-    /// This rank, as the others see it.
+    /// This rank's number, as its peers see it.
     pub me: u32,
     to: ProcessGroup,
 }
 
 impl CollectivePeers {
-    /// Those of this side.
+    /// The communicator's own group, which is the local group of an intercommunicator.
     pub fn inside(plan: &CollectivePlan) -> Self {
         let bit = if plan.comm.remote.is_some() { INSIDE } else { 0 };
         Self::new(&plan.endpoint, &plan.comm, plan.tag | bit, plan.comm.group.clone())
     }
 
-    /// Those that ranks of calls name.
+    /// The group that rank arguments refer to, which is the remote group of an intercommunicator.
     pub fn named(plan: &CollectivePlan) -> Self {
         Self::new(&plan.endpoint, &plan.comm, plan.tag, plan.comm.peers().clone())
     }
 
-    /// The leaders of the nodes, if this rank is one: as ranks of those.
+    /// The node leaders, numbered by node. Returns `None` if this rank is not a leader.
     pub fn leaders(plan: &CollectivePlan, leaders: &[u32]) -> Option<Self> {
         let me = leaders.iter().position(|leader| *leader == plan.comm.rank)?;
         let world = leaders.iter().filter_map(|rank| plan.comm.group.world_rank(*rank)).collect();
@@ -177,7 +180,6 @@ impl CollectivePeers {
         })
     }
 
-    /// Of this group.
     pub fn new(
         endpoint: &Arc<RankEndpoint>,
         comm: &Communicator,
@@ -188,12 +190,11 @@ impl CollectivePeers {
         Self { endpoint, context, tag, me: comm.rank, to }
     }
 
-    /// How many they are.
     pub fn size(&self) -> u32 {
         self.to.size()
     }
 
-    /// Begins to send.
+    /// Starts a send.
     pub fn send(&self, to: u32, bytes: Bytes) -> Arc<RankRequest> {
         let Some(world) = self.to.world_rank(to) else {
             return RankRequest::completed(RequestStatus::failed(c::MPI_ERR_RANK));
@@ -202,7 +203,7 @@ impl CollectivePeers {
         self.endpoint.send(world, envelope, SendPayload::Host(bytes), SendCompletion::Standard)
     }
 
-    /// Begins to receive at most so many bytes.
+    /// Starts a receive of at most `max_len` bytes.
     pub fn receive(&self, from: u32, most: u64) -> Arc<RankRequest> {
         let pattern = MatchPattern {
             context: self.context,
@@ -213,22 +214,21 @@ impl CollectivePeers {
         self.endpoint.receive(pattern, SendTarget::Host(most))
     }
 
-    /// Sends.
     pub async fn put(&self, to: u32, bytes: Bytes) -> Result<()> {
         done(&self.send(to, bytes)).await.map(drop)
     }
 
-    /// Receives exactly so many bytes.
+    /// Receives exactly `len` bytes.
     pub async fn get(&self, from: u32, len: u64) -> Result<Bytes> {
         exactly(done(&self.receive(from, len)).await?, len)
     }
 
-    /// Receives as many bytes as come.
+    /// Receives a message of any length.
     pub async fn get_any(&self, from: u32) -> Result<Bytes> {
         done(&self.receive(from, buffers::MOST)).await
     }
 
-    /// Sends to one and receives from another, at the same time.
+    /// Sends to one rank and concurrently receives exactly `len` bytes from another.
     pub async fn swap(&self, to: u32, bytes: Bytes, from: u32, len: u64) -> Result<Bytes> {
         let (receive, send) = (self.receive(from, len), self.send(to, bytes));
         let came = exactly(done(&receive).await?, len)?;
@@ -236,8 +236,8 @@ impl CollectivePeers {
         Ok(came)
     }
 
-    /// Sends and receives many at once; messages of one pair match in order. They may be shorter
-    /// than what is said.
+    /// Runs many sends and receives concurrently. Messages between the same two ranks match in
+    /// order. Each receive is a rank and a maximum length.
     pub async fn exchange(
         &self,
         send: Vec<(u32, Bytes)>,
@@ -267,7 +267,8 @@ async fn done(request: &RankRequest) -> Result<Bytes> {
 fn failed(class: i32) -> MpiError {
     MpiError::new(
         class,
-        "a message of a collective failed: the ranks differ in what they ask, or ended",
+        "a message of the collective failed: the ranks passed mismatched arguments, or a rank \
+         exited",
     )
 }
 
@@ -275,13 +276,16 @@ fn exactly(bytes: Bytes, len: u64) -> Result<Bytes> {
     due(bytes.len() as u64, len).map(|()| bytes)
 }
 
-/// Whether a rank gave as many bytes as the others wait for.
+/// Checks that a rank contributed as many bytes as expected.
 fn due(came: u64, len: u64) -> Result<()> {
     match came == len {
         true => Ok(()),
         false => Err(MpiError::new(
             c::MPI_ERR_TRUNCATE,
-            format!("a rank gave {came} bytes to a collective where {len} are due"),
+            format!(
+                "mismatched sizes in a collective: received {}, expected {len}",
+                counted(came, "byte")
+            ),
         )),
     }
 }

@@ -1,6 +1,8 @@
-//! Collectives whose ranks are on several nodes. The ranks of a node pass their data to their
-//! leader, in memory. The leaders run the collective among themselves by messages, each for all
-//! ranks of its node. Each rank then takes its part of the result from its leader.
+//! Hierarchical collectives, for ranks on several nodes.
+//!
+//! The ranks of each node pass their data to the node's leader through shared memory. The leaders
+//! run the collective among themselves with messages, each on behalf of its whole node. Every rank
+//! then reads its part of the result from its leader.
 
 use bytes::Bytes;
 
@@ -17,11 +19,11 @@ use crate::mpi::constants as c;
 use crate::mpi::engine::MemorySpan;
 use crate::mpi::error::Result;
 
-/// Longest block of an all-to-all exchange that goes through leaders. Longer ones are sent
-/// directly, which takes more messages and fewer copies.
+/// The largest all-to-all block, in bytes, that goes through the leaders. Larger blocks are sent
+/// directly, which takes more messages but fewer copies.
 const EXCHANGED: u64 = 4 << 10;
 
-/// Whether leaders should do it, as all ranks see it in the same way.
+/// Whether to run a collective through the leaders. All ranks reach the same answer.
 pub fn pays(work: &CollectiveWork, layout: &GroupLayout) -> bool {
     match work {
         CollectiveWork::Alltoall { equal, .. } => equal.is_some_and(|len| len <= EXCHANGED),
@@ -35,7 +37,6 @@ pub fn pays(work: &CollectiveWork, layout: &GroupLayout) -> bool {
     }
 }
 
-/// Runs one.
 pub async fn run(plan: &CollectivePlan, layout: &GroupLayout, room: &Attendance<'_>) -> Result<()> {
     let root = match &plan.work {
         CollectiveWork::Bcast { root: CollectiveRoot::At(root), .. }
@@ -45,7 +46,7 @@ pub async fn run(plan: &CollectivePlan, layout: &GroupLayout, room: &Attendance<
         _ => None,
     };
     let leaders = layout.leaders(root);
-    let leader = leaders.get(layout.here() as usize).copied().unwrap_or(0);
+    let leader = leaders[layout.here() as usize];
     let me = plan.comm.rank;
     traffic::with_leader(&plan.work, me, leader, |from, to, bytes| plan.moved(from, to, bytes));
     let root_node = root.map_or(0, |root| layout.place(root).0);
@@ -62,7 +63,7 @@ pub async fn run(plan: &CollectivePlan, layout: &GroupLayout, room: &Attendance<
     }
 }
 
-/// One rank's part.
+/// One rank's state in a hierarchical collective.
 struct RankSite<'a> {
     plan: &'a CollectivePlan,
     layout: &'a GroupLayout,
@@ -72,7 +73,7 @@ struct RankSite<'a> {
 }
 
 impl RankSite<'_> {
-    /// The part of a rank that does not lead its node.
+    /// Runs the part of a rank that is not its node's leader.
     async fn follow(&self) -> Result<()> {
         let (room, (_, at)) = (self.room, self.layout.place(self.me));
         match &self.plan.work {
@@ -86,7 +87,7 @@ impl RankSite<'_> {
             }
             CollectiveWork::Gather { send: Some(send), .. } => {
                 room.give(Contribution::of(vec![piece(send)?]));
-                // A long one is read until then.
+                // The leader reads a large buffer in place, until it publishes the result.
                 if send.bytes() <= SMALL { Ok(()) } else { room.hear().await.map(drop) }
             }
             CollectiveWork::Scatter { receive, .. } => {
@@ -113,7 +114,7 @@ impl RankSite<'_> {
         }
     }
 
-    /// The part of a leader.
+    /// Runs the part of a leader.
     async fn lead(&self, peers: &CollectivePeers) -> Result<()> {
         match &self.plan.work {
             CollectiveWork::Barrier => {
@@ -165,14 +166,13 @@ impl RankSite<'_> {
                 let sum = reducing::for_leader(room, true, send, combine).await?;
                 let len = |count: &u64| count.saturating_mul(combine.element());
                 let lens: Vec<u64> = counts.iter().map(len).collect();
-                // What is for the ranks of a node comes together.
+                // Reorder the blocks so that those of each node are contiguous.
                 let by_node = self.layout.by_node(&cut(&sum, &lens));
                 let sum: Bytes = by_node.concat().concat().into();
                 let lens = self.layout.by_node(&lens);
                 let of_nodes: Vec<u64> = lens.iter().map(|lens| lens.iter().sum()).collect();
                 let part = ring::reduce_scatter(peers, &sum, &of_nodes, combine).await?;
-                let here = lens.get(self.layout.here() as usize).map_or(&[][..], Vec::as_slice);
-                self.tell_each(cut(&part, here), Some(receive))
+                self.tell_each(cut(&part, &lens[self.layout.here() as usize]), Some(receive))
             }
             _ => Ok(()),
         }
@@ -206,17 +206,15 @@ impl RankSite<'_> {
         self.room.give(Contribution::of(own.into_iter().collect()));
         self.room.until(MeetingNeed::AllArrived).await?;
         let mut lens = self.bundles(receive, equal);
-        // The root takes what is on its own node straight.
-        if let Some(len) = lens.get_mut(self.root_node as usize) {
-            *len = 0;
-        }
+        // The root reads the blocks of its own node directly, so that node's bundle is empty.
+        lens[self.root_node as usize] = 0;
         let mine = match self.me == root {
             true => {
                 let here = self.layout.ranks(self.layout.here());
                 for (rank, gift) in here.iter().zip(self.room.gifts()) {
-                    if let (Some(piece), Some(into)) = (gift.piece(0), receive.get(*rank as usize))
+                    if let (Some(block), Some(into)) = (gift.piece(0), receive.get(*rank as usize))
                     {
-                        take_piece(piece, into)?;
+                        take_piece(block, into)?;
                     }
                 }
                 Bytes::new()
@@ -234,7 +232,7 @@ impl RankSite<'_> {
         Ok(())
     }
 
-    /// The part of the root.
+    /// The root's part of a scatter.
     async fn scatter(
         &self,
         peers: &CollectivePeers,
@@ -244,7 +242,7 @@ impl RankSite<'_> {
     ) -> Result<()> {
         self.room.give(Contribution::default());
         let by_node = self.layout.by_node(send);
-        let here = by_node.get(self.root_node as usize).map_or(&[][..], Vec::as_slice);
+        let here = by_node[self.root_node as usize].as_slice();
         self.room.tell(Contribution::of(pieces(here)?));
         let mut bundles = Vec::with_capacity(by_node.len());
         for (node, spans) in (0..).zip(&by_node) {
@@ -262,7 +260,7 @@ impl RankSite<'_> {
         readers(self.room, here).await
     }
 
-    /// The part of another leader.
+    /// The part of a scatter for the leader of any other node.
     async fn scattered(
         &self,
         peers: &CollectivePeers,
@@ -272,9 +270,7 @@ impl RankSite<'_> {
         self.room.give(Contribution { into: receive.cloned(), ..Contribution::default() });
         let here = self.layout.here() as usize;
         let mut lens = self.bundles(&[], equal);
-        if let Some(len) = lens.get_mut(self.root_node as usize) {
-            *len = 0;
-        }
+        lens[self.root_node as usize] = 0;
         if let (None, Some(len)) = (equal, lens.get_mut(here)) {
             self.room.until(MeetingNeed::AllArrived).await?;
             let gifts = self.room.gifts();
@@ -331,19 +327,19 @@ impl RankSite<'_> {
         taken
     }
 
-    /// Passes on what this rank has for all.
+    /// Publishes this rank's block of an allgather.
     fn give_own(&self, send: Option<&MemorySpan>, receive: &[MemorySpan]) -> Result<()> {
         let own = send.or_else(|| receive.get(self.me as usize)).map(piece).transpose()?;
         self.room.give(Contribution::of(own.into_iter().collect()));
         Ok(())
     }
 
-    /// What the ranks of this node gave, copied.
+    /// Returns a copy of the block that each rank on this node has published.
     fn given(&self) -> Result<Vec<Bytes>> {
         self.room.gifts().iter().map(|gift| bytes_of(gift.piece(0))).collect()
     }
 
-    /// How long the bundles of the nodes are.
+    /// Returns the size of each node's bundle.
     fn bundles(&self, receive: &[MemorySpan], equal: Option<u64>) -> Vec<u64> {
         let lens = |ranks: &Vec<u32>| {
             let of = |rank: &u32| receive.get(*rank as usize).map_or(0, MemorySpan::bytes);
@@ -352,7 +348,7 @@ impl RankSite<'_> {
         self.layout.nodes().iter().map(lens).collect()
     }
 
-    /// Tells each rank of this node its part, and takes the own one.
+    /// Publishes one block for each rank on this node, and unpacks the leader's own.
     fn tell_each(&self, parts: Vec<Bytes>, into: Option<&MemorySpan>) -> Result<()> {
         let gift = Contribution::of(parts.into_iter().map(ContributedPiece::Bytes).collect());
         let taken = told(&gift, self.layout.place(self.me).1, into);
@@ -360,7 +356,7 @@ impl RankSite<'_> {
         taken
     }
 
-    /// Takes the blocks of all ranks out of the bundles of all nodes.
+    /// Unpacks the result of an allgather: every block of every node's bundle.
     fn all_blocks(
         &self,
         told: &Contribution,
@@ -392,7 +388,7 @@ impl RankSite<'_> {
         Ok(())
     }
 
-    /// Takes this rank's blocks out of the bundles of all nodes.
+    /// Unpacks the result of an all-to-all: this rank's blocks in every node's bundle.
     fn own_blocks(
         &self,
         told: &Contribution,
@@ -415,7 +411,7 @@ impl RankSite<'_> {
     }
 }
 
-/// A piece, copied.
+/// Returns the packed bytes of a block.
 fn bytes_of(piece: Option<&ContributedPiece>) -> Result<Bytes> {
     match piece {
         Some(ContributedPiece::Bytes(bytes)) => Ok(bytes.clone()),
@@ -424,7 +420,7 @@ fn bytes_of(piece: Option<&ContributedPiece>) -> Result<Bytes> {
     }
 }
 
-/// Takes what a leader told for the rank at a place of its node.
+/// Unpacks the block of the leader's result for the rank with this index on the node.
 fn told(told: &Contribution, at: u32, into: Option<&MemorySpan>) -> Result<()> {
     match (told.piece(at), into) {
         (Some(piece), Some(into)) => take_piece(piece, into),

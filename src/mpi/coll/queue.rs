@@ -1,5 +1,5 @@
-//! Operations of a program that its collectives ask for. The rank calls them in its next wait or
-//! test: nobody else may run its code.
+//! Requests from collectives to call a user-defined operation. Only the program's own rank may run
+//! its code, so the rank serves them in its next wait or test.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,23 +13,20 @@ use tokio::sync::oneshot;
 use super::combine::UserCall;
 use crate::mpi::constants as c;
 
-/// The result of a job, or the class of what was wrong.
+/// The reduced elements, or an error class.
 type UserOpAnswer = std::result::Result<Vec<u8>, i32>;
 
-/// One call of an operation.
+/// A request to compute `input op inout`.
 #[derive(Debug)]
 pub struct UserOpJob {
-    /// Which.
     pub user: Arc<UserCall>,
-    /// The first operands.
     pub input: Bytes,
-    /// The second ones, which become the result.
     pub inout: Vec<u8>,
     reply: oneshot::Sender<UserOpAnswer>,
 }
 
 impl UserOpJob {
-    /// One, and where its answer comes.
+    /// Creates a request and the channel on which its result arrives.
     pub fn new(
         user: Arc<UserCall>,
         input: Bytes,
@@ -39,13 +36,13 @@ impl UserOpJob {
         (Self { user, input, inout, reply }, answer)
     }
 
-    /// Ends it.
     pub fn answer(self, answer: UserOpAnswer) {
         drop(self.reply.send(answer));
     }
 }
 
-/// Jobs that wait for the rank. A collective has one at most, so they are as few as requests.
+/// The requests that are waiting for a rank. Each collective has at most one, so the limit on MPI
+/// requests bounds the queue.
 #[derive(Debug, Default)]
 pub struct UserOpQueue {
     used: AtomicBool,
@@ -60,17 +57,18 @@ struct UserOpState {
 }
 
 impl UserOpQueue {
-    /// Whether there ever was a job: one that never had any needs no look.
+    /// Whether the rank has ever created a user-defined operation. If not, the
+    /// queue need not be checked.
     pub fn is_used(&self) -> bool {
         self.used.load(Ordering::Acquire)
     }
 
-    /// Says that jobs will come.
+    /// Announces that requests will follow.
     pub fn will_be_used(&self) {
         self.used.store(true, Ordering::Release);
     }
 
-    /// Asks for a job. A rank that has ended answers at once.
+    /// Enqueues a request, or fails it at once if the queue is closed.
     pub fn push(&self, job: UserOpJob) {
         let mut state = self.state.lock();
         if state.closed {
@@ -85,12 +83,11 @@ impl UserOpQueue {
         }
     }
 
-    /// Takes a job.
     pub fn take(&self) -> Option<UserOpJob> {
         self.state.lock().jobs.pop_front()
     }
 
-    /// Takes a job; else has the task woken when there is one.
+    /// Dequeues a request, or registers the task to be woken when there is one.
     pub fn poll(&self, context: &Context<'_>) -> Poll<UserOpJob> {
         let mut state = self.state.lock();
         match state.jobs.pop_front() {
@@ -102,7 +99,7 @@ impl UserOpQueue {
         }
     }
 
-    /// The rank ends, or can call nothing any more.
+    /// Fails all queued and future requests, because the rank can no longer run guest code.
     pub fn close(&self) {
         let mut state = self.state.lock();
         state.closed = true;

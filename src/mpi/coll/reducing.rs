@@ -1,6 +1,9 @@
-//! Reductions among ranks of one node: whoever is awake combines the next piece of the vectors,
-//! in the order of the ranks, and writes it to all who get it; or keeps it for the leader of the
-//! node. A rank that combines with an operation of the program calls its own.
+//! Reductions among the ranks of one node.
+//!
+//! One rank reduces a small vector. A large vector is split into segments, which the running ranks
+//! claim one at a time. The rank that claims a segment reduces it in rank order and writes the
+//! result to every receiver, or keeps it for the node's leader. For a user-defined operation, each
+//! rank calls the function in its own instance.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,45 +19,42 @@ use crate::mpi::constants as c;
 use crate::mpi::engine::MemorySpan;
 use crate::mpi::error::{MpiError, Result};
 
-/// Bytes that are combined at a time.
+/// The size of a segment, before it is rounded to whole elements.
 const STEP: u64 = 16 << 10;
 
-/// Which ranks get which part of the result.
+/// How the result is distributed.
 #[derive(Debug, Clone, Copy)]
 pub enum ReductionShare<'w> {
-    /// All that ask get everything.
+    /// Every rank with a receive buffer gets the whole result.
     All,
-    /// Each gets as many elements as this says.
+    /// Reduce-scatter: each rank gets this many elements.
     Counts(&'w [u64]),
-    /// Each gets what those up to it have; without its own if it is so.
+    /// Each rank gets the prefix up to itself. The flag is `true` for an exclusive scan.
     Scan(bool),
-    /// The leader does.
+    /// The node's leader gets the whole result.
     Leader,
 }
 
-/// What one brings, and what it gets.
+/// One rank's arguments to a reduction.
 #[derive(Debug)]
 pub struct Reduction<'w> {
-    /// Its elements.
     pub send: &'w MemorySpan,
-    /// Where the result goes, if this rank gets one.
+    /// `None` if this rank gets no result.
     pub receive: Option<&'w MemorySpan>,
-    /// How elements are combined.
     pub combine: &'w Combiner,
-    /// Who gets what.
     pub share: ReductionShare<'w>,
 }
 
-/// Runs one.
 pub async fn run(meeting: &Attendance<'_>, of: &Reduction<'_>) -> Result<()> {
     let len = of.send.bytes();
-    // What a piece's result is written over must not be part of another piece.
-    let piece = match of.share {
+    // In place, a reduce-scatter writes one segment's result over the input of another, so its
+    // input is copied first.
+    let block = match of.share {
         ReductionShare::Counts(_) => ContributedPiece::Bytes(pack(of.send)?),
         _ => piece(of.send)?,
     };
-    let last =
-        meeting.give(Contribution { into: of.receive.cloned(), ..Contribution::of(vec![piece]) });
+    let into = of.receive.cloned();
+    let last = meeting.give(Contribution { into, ..Contribution::of(vec![block]) });
     if len <= SMALL {
         if last {
             combine(meeting, of, 0, len).await?;
@@ -67,8 +67,8 @@ pub async fn run(meeting: &Attendance<'_>, of: &Reduction<'_>) -> Result<()> {
     in_pieces(meeting, of).await
 }
 
-/// Combines what the ranks of a node have; the leader gets it. Who is not can leave when it is
-/// over.
+/// Reduces the vectors of this node's ranks, and returns the result on the leader. Other ranks get
+/// empty bytes, as soon as their buffers are no longer needed.
 pub async fn for_leader(
     meeting: &Attendance<'_>,
     leads: bool,
@@ -92,7 +92,7 @@ pub async fn for_leader(
     }
 }
 
-/// All who are awake take the next piece, until none is left.
+/// Claims and reduces segments until none is left, then waits for those of the other ranks.
 async fn in_pieces(meeting: &Attendance<'_>, of: &Reduction<'_>) -> Result<()> {
     meeting.until(MeetingNeed::AllArrived).await?;
     let len = of.send.bytes();
@@ -113,7 +113,7 @@ async fn in_pieces(meeting: &Attendance<'_>, of: &Reduction<'_>) -> Result<()> {
     meeting.until(MeetingNeed::Combined).await
 }
 
-/// Combines a piece. If that fails, all ranks get the error instead of waiting.
+/// Reduces one segment. An error fails the collective, so that no rank waits forever.
 async fn combine(meeting: &Attendance<'_>, of: &Reduction<'_>, at: u64, len: u64) -> Result<()> {
     let gifts = meeting.gifts();
     let combined = match of.combine {
@@ -139,7 +139,7 @@ fn combine_now(
         if rank == 0 {
             read(gift, at, of.send.bytes(), &mut sum)?;
         } else {
-            // What is written may lie where this was.
+            // Read before writing, because the receive buffer may be the send buffer.
             read(gift, at, of.send.bytes(), &mut next)?;
             before(of, gift, at, &sum)?;
             op.apply(*basic, &next, &mut sum);
@@ -171,17 +171,17 @@ async fn combine_by_program(
     share(meeting, gifts, of, at, &sum)
 }
 
-/// What a rank of a scan gets before its own elements are combined.
+/// Writes a rank's result of an exclusive scan, before its own operand is applied.
 fn before(of: &Reduction<'_>, gift: &Contribution, at: u64, sum: &[u8]) -> Result<()> {
     if matches!(of.share, ReductionShare::Scan(true)) { write(gift, at, sum) } else { Ok(()) }
 }
 
-/// The same, after that.
+/// Writes a rank's result of an inclusive scan, after its own operand is applied.
 fn after(of: &Reduction<'_>, gift: &Contribution, at: u64, sum: &[u8]) -> Result<()> {
     if matches!(of.share, ReductionShare::Scan(false)) { write(gift, at, sum) } else { Ok(()) }
 }
 
-/// Writes a piece of the sum to the ranks that get it.
+/// Writes a segment of the result to the ranks that receive it.
 fn share(
     meeting: &Attendance<'_>,
     gifts: &[Arc<Contribution>],
@@ -211,7 +211,7 @@ fn share(
                 if low < high {
                     let range = usize::try_from(low - at).unwrap_or(0)
                         ..usize::try_from(high - at).unwrap_or(0);
-                    write(gift, low - begin, sum.get(range).unwrap_or_default())?;
+                    write(gift, low - begin, &sum[range])?;
                 }
                 begin = end;
             }
@@ -222,7 +222,7 @@ fn share(
 
 fn read(gift: &Contribution, at: u64, due: u64, out: &mut [u8]) -> Result<()> {
     let differ = || {
-        let why = "the ranks differ in how many elements they bring to a reduction";
+        let why = "the ranks passed different element counts to the reduction";
         MpiError::new(c::MPI_ERR_COUNT, why)
     };
     match gift.piece(0) {

@@ -1,4 +1,4 @@
-//! Runs a collective in the way that suits where its ranks are.
+//! Chooses the strategy for a collective from the placement of its ranks, and runs it.
 
 use super::layout::GroupLayout;
 use super::meeting::Attendance;
@@ -8,13 +8,13 @@ use crate::mpi::constants as c;
 use crate::mpi::error::{MpiError, Result};
 
 impl CollectivePlan {
-    /// Runs it; `start` counts the starts of a persistent one.
+    /// Runs the collective. `start` counts the earlier starts of a persistent collective.
     pub async fn run(&self, start: u32) -> Result<()> {
         let context = self.comm.collective();
         if start > 0
             && let Some(class) = self.endpoint.has_left_collective(context, self.tag)
         {
-            let why = "an earlier start of this collective failed";
+            let why = "an earlier start of this persistent collective failed";
             return Err(MpiError::new(class, why));
         }
         if self.comm.remote.is_some() && !matches!(self.work, CollectiveWork::Neighbours { .. }) {
@@ -28,7 +28,7 @@ impl CollectivePlan {
         if !alone && !nodes::pays(&self.work, layout) {
             return self.told(messages::run(self).await);
         }
-        let first = layout.near().world_rank(0).unwrap_or(0);
+        let first = layout.near().world_rank(0).expect("this rank is on its own node");
         let key = (context, self.tag, start, first);
         let (_, me) = layout.place(self.comm.rank);
         let room = meetings.attend(key, layout.near(), me);
@@ -46,8 +46,8 @@ impl CollectivePlan {
         came
     }
 
-    /// If this rank could not do its part, tells those that may wait for it. Failed ranks and
-    /// revoked communicators are known to all anyway.
+    /// Passes an outcome through, and reports an error to the ranks that may be waiting for this
+    /// one. Failed ranks, revocations and aborts are already known to all.
     fn told(&self, came: Result<()>) -> Result<()> {
         let heard = [c::MPIX_ERR_PROC_FAILED, c::MPIX_ERR_REVOKED, c::MPI_ERR_PROC_ABORTED];
         if let Err(error) = &came {
@@ -59,7 +59,6 @@ impl CollectivePlan {
         came
     }
 
-    /// Where the ranks are.
     fn layout(&self) -> &GroupLayout {
         let node_of = |rank| self.endpoint.node_of(rank);
         let new = || GroupLayout::new(&self.comm.group, self.comm.rank, node_of);
@@ -75,7 +74,7 @@ impl CollectivePlan {
         }
     }
 
-    /// Counts what moves in memory.
+    /// Counts a copy through shared memory as traffic.
     pub(super) fn moved(&self, from: u32, to: u32, bytes: u64) {
         let world = |rank| self.comm.group.world_rank(rank);
         if let (Some(from), Some(to)) = (world(from), world(to)) {

@@ -1,7 +1,8 @@
-//! Ranks that wait for each other in every way, more than there are threads and those more than
-//! cores, with pauses where a wake-up could be lost: whoever waits must be woken.
+//! A stress test for lost wake-ups. Ranks wait for each other in every supported way, with more
+//! ranks than threads and more threads than cores, and with random pauses where a wake-up could be
+//! lost.
 //!
-//! `FAASM_MPI_STRESS=60` does it for so many seconds instead of a moment.
+//! `FAASM_MPI_STRESS=60` runs it for 60 seconds instead of a fraction of one.
 
 use std::future::Future;
 use std::pin::pin;
@@ -21,10 +22,10 @@ use crate::mpi::engine::{
 use crate::mpi::group::ProcessGroup;
 use crate::mpi::turns::RankTurn;
 
-/// Nothing here takes as long, on whatever machine.
+/// A job that takes this long has deadlocked, even on a slow machine.
 const STUCK: Duration = Duration::from_secs(60);
 
-/// A sequence of numbers as good as chance.
+/// A linear congruential generator.
 struct ChanceSequence(u64);
 
 impl ChanceSequence {
@@ -34,7 +35,7 @@ impl ChanceSequence {
         (self.0 >> 33) % most
     }
 
-    /// Nothing, or what gives other threads a chance.
+    /// Sometimes pauses, to vary the interleaving of threads.
     fn pause(&mut self) {
         match self.of(8) {
             0 => std::thread::yield_now(),
@@ -44,8 +45,8 @@ impl ChanceSequence {
     }
 }
 
-/// Waits as ranks do: a few looks that nobody needs to be woken for, then with a waker; sometimes
-/// woken though there is nothing, sometimes polled by another task's turn.
+/// Waits as a rank does: first by busy-polling, then with a waker, and sometimes with spurious
+/// wake-ups.
 async fn wait<F: Future>(chance: &mut ChanceSequence, turn: &mut RankTurn, what: F) -> F::Output {
     let mut what = pin!(what);
     for _ in 0..chance.of(4) {
@@ -71,7 +72,7 @@ async fn wait<F: Future>(chance: &mut ChanceSequence, turn: &mut RankTurn, what:
     done
 }
 
-/// What all ranks do, in an order that all know.
+/// Runs one rank. All ranks draw the same sequence of operations.
 async fn rank(
     endpoint: Arc<RankEndpoint>,
     comm: Arc<Communicator>,
@@ -104,12 +105,14 @@ async fn rank(
                     tag: comm.begin(),
                     work: CollectiveWork::Barrier,
                 };
-                wait(&mut own, &mut turn, plan.run(0)).await.expect("all come");
+                wait(&mut own, &mut turn, plan.run(0)).await.expect("all ranks should take part");
             }
             1 => {
                 let peers =
                     CollectivePeers::new(&endpoint, &comm, comm.begin(), comm.group.clone());
-                wait(&mut own, &mut turn, tree::barrier(&peers)).await.expect("all come");
+                wait(&mut own, &mut turn, tree::barrier(&peers))
+                    .await
+                    .expect("all ranks should take part");
             }
             2 => {
                 let from = endpoint.receive(pattern(Some(last), tag), SendTarget::Host(4));
@@ -128,7 +131,7 @@ async fn rank(
                 wait(&mut own, &mut turn, sent.done()).await;
             }
             4 => {
-                // Two wait for one request, and one of them goes.
+                // Two tasks wait for one request, and one of them may be aborted.
                 let from = endpoint.receive(pattern(Some(last), tag), SendTarget::Host(4));
                 let other = tokio::spawn({
                     let from = from.clone();
@@ -145,7 +148,7 @@ async fn rank(
                 let mine = AgreedValue { flag: 1, context: u64::from(me + 1), failed: Vec::new() };
                 let agreed = agree::agree(endpoint.clone(), comm.clone(), mine);
                 let agreed = wait(&mut own, &mut turn, agreed).await;
-                assert_eq!(agreed.expect("all come").failed, Vec::<u32>::new());
+                assert_eq!(agreed.expect("all ranks should take part").failed, Vec::<u32>::new());
             }
         }
     }
@@ -167,11 +170,12 @@ fn job(size: u32, seed: u64, steps: u64) {
         })
         .collect();
     let all = runtime.block_on(async {
-        // A rank that goes would fail the others.
+        // A rank whose endpoint is dropped would fail the others.
         tokio::time::timeout(STUCK, futures_util::future::join_all(ranks)).await
     });
     let at: Vec<_> = at.iter().map(|at| at.load(Ordering::Relaxed)).collect();
-    let all = all.unwrap_or_else(|_| panic!("{size} ranks with seed {seed} stand at {at:?}"));
+    let all =
+        all.unwrap_or_else(|_| panic!("{size} ranks with seed {seed} are stuck at steps {at:?}"));
     let ended: Vec<_> = all.into_iter().map(|ended| ended.expect("no panic")).collect();
     drop(ended);
 }

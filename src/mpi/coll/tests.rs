@@ -1,4 +1,4 @@
-//! Algorithms by messages, on ranks of one node, against what they mean.
+//! Checks the results of the message-based algorithms, with all ranks on one node.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::mpi::group::ProcessGroup;
 use crate::mpi::ops::ReductionOp;
 use crate::mpi::types::BasicType;
 
-/// Runs something on all ranks at once; what came of each.
+/// Runs a function on all ranks concurrently, and returns the result of each.
 fn all<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(
     size: u32,
     of: impl Fn(CollectivePeers) -> F,
@@ -51,7 +51,7 @@ fn mine(rank: u32, count: u32) -> Bytes {
     numbers((0..count).map(|at| i64::from(rank * 1000 + at)))
 }
 
-/// Sums of those ranks.
+/// Returns the element-wise sum of the vectors of these ranks.
 fn sums(ranks: std::ops::Range<u32>, count: u32) -> Bytes {
     numbers((0..count).map(|at| ranks.clone().map(|rank| i64::from(rank * 1000 + at)).sum()))
 }

@@ -1,15 +1,14 @@
-//! What a collective in memory counts for in the traffic of the job. Pure.
+//! Accounts for shared-memory collectives in a job's traffic matrix.
 //!
-//! What a rank takes of another counts as one message of its bytes, as if it had been sent straight:
-//! a broadcast goes from the root to each rank, an exchange from each to each. What is combined goes
-//! to the root; where all get it, to the *hub* and back from there. The hub is the first rank of the
-//! communicator, or on each of several nodes the leader: there all goes to the leader, and back.
+//! Each block that one rank reads from another counts as one direct message: from the root to each
+//! rank in a broadcast, and between all pairs in an exchange. The operands of a reduction count as
+//! messages to its root. A collective without a root is counted through rank 0 and back. On several
+//! nodes, everything is counted between a rank and its node's leader.
 
 use super::{CollectiveRoot, CollectiveWork};
 use crate::mpi::engine::MemorySpan;
 
-/// What moves for one of so many ranks that are all on one node: `moved` is told from whom to whom,
-/// and how many bytes.
+/// Calls `record(from, to, bytes)` for each transfer of rank `me` in a single-node collective.
 pub fn on_one_node(
     work: &CollectiveWork,
     me: u32,
@@ -54,7 +53,8 @@ pub fn on_one_node(
     }
 }
 
-/// What moves between one rank and the leader of its node: all that it gives, and all that it gets.
+/// Calls `record(from, to, bytes)` for all that rank `me` passes to its leader, and all that it
+/// gets back.
 pub fn with_leader(
     work: &CollectiveWork,
     me: u32,

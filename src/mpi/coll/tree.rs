@@ -1,4 +1,5 @@
-//! Collectives by trees and by doubling: few messages, each of all the bytes.
+//! Binomial-tree and recursive-doubling algorithms. They take a logarithmic number of steps, which
+//! minimises latency for small data.
 
 use bytes::Bytes;
 
@@ -6,7 +7,7 @@ use super::CollectivePeers;
 use super::combine::Combiner;
 use crate::mpi::error::Result;
 
-/// Waits until all have come.
+/// Dissemination barrier.
 pub async fn barrier(peers: &CollectivePeers) -> Result<()> {
     let (me, size) = (peers.me, peers.size());
     let mut step = 1;
@@ -18,8 +19,10 @@ pub async fn barrier(peers: &CollectivePeers) -> Result<()> {
     Ok(())
 }
 
-/// Bytes of the root at all ranks; `mine` are those of the root. Data is passed on before it is
-/// checked: a rank that asked for less must not keep it from others.
+/// Binomial-tree broadcast. Only the root passes `data`.
+///
+/// A rank forwards the data before it checks the length, so that its own mismatch does not block
+/// the ranks below it.
 pub async fn bcast(
     peers: &CollectivePeers,
     root: u32,
@@ -28,7 +31,8 @@ pub async fn bcast(
 ) -> Result<Bytes> {
     let size = peers.size();
     let me = (peers.me + size - root) % size;
-    // The lowest bit set is the distance to who sends to this one; below it are those it sends to.
+    // The lowest set bit is the distance to the parent. The children are at the smaller powers of
+    // two.
     let reach = if me == 0 { size.next_power_of_two() } else { me & me.wrapping_neg() };
     let bytes = match mine {
         Some(bytes) if me == 0 => bytes,
@@ -48,7 +52,8 @@ pub async fn bcast(
     super::exactly(bytes, len)
 }
 
-/// The bytes of all combined, at the root. Ranks that do not commute stay in order.
+/// Binomial-tree reduction, which returns the result on the root. For a non-commutative operation,
+/// the tree is rooted at rank 0 to keep the operands in rank order.
 pub async fn reduce(
     peers: &CollectivePeers,
     root: u32,
@@ -83,13 +88,13 @@ pub async fn reduce(
     Ok((peers.me == root).then_some(sum))
 }
 
-/// The bytes of all combined, at all.
+/// Recursive-doubling allreduce.
 pub async fn allreduce(peers: &CollectivePeers, mine: Bytes, combine: &Combiner) -> Result<Bytes> {
     let (me, size, len) = (peers.me, peers.size(), mine.len() as u64);
     let power = if size.is_power_of_two() { size } else { size.next_power_of_two() / 2 };
     let rest = size - power;
     let mut sum = mine;
-    // Of the first ranks two make one, so that a power of two is left.
+    // Fold the lowest ranks in pairs, so that a power of two remains.
     if me < 2 * rest && me % 2 == 0 {
         peers.put(me + 1, sum).await?;
         return peers.get(me + 1, len).await;
@@ -106,7 +111,7 @@ pub async fn allreduce(peers: &CollectivePeers, mine: Bytes, combine: &Combiner)
     while step < power {
         let other = rank_of(place ^ step);
         let came = peers.swap(other, sum.clone(), other, len).await?;
-        // Both sides combine the same two in the same order.
+        // Both partners reduce the same operands in the same order, so they get identical bits.
         let (low, high) = if place & step == 0 { (sum, came) } else { (came, sum) };
         sum = combine.apply(&low, high.into()).await?.into();
         step *= 2;
@@ -117,8 +122,8 @@ pub async fn allreduce(peers: &CollectivePeers, mine: Bytes, combine: &Combiner)
     Ok(sum)
 }
 
-/// The bytes of the ranks up to this one combined; without its own when `exclusive`, and none then
-/// at the first.
+/// Recursive-doubling prefix reduction. An exclusive scan omits this rank's data, and returns
+/// `None` on rank 0.
 pub async fn scan(
     peers: &CollectivePeers,
     mine: Bytes,
@@ -152,7 +157,8 @@ pub async fn scan(
     Ok(before)
 }
 
-/// The blocks of all ranks, in order, at the root; `lens` has their lengths.
+/// Binomial-tree gather, which returns the blocks on the root in rank order. `lens` has the length
+/// of every block.
 pub async fn gather(
     peers: &CollectivePeers,
     root: u32,
@@ -179,8 +185,8 @@ pub async fn gather(
     Ok(Some(blocks))
 }
 
-/// The block that the root has for this rank; `mine` are the root's, in order, and `lens` has their
-/// lengths.
+/// Binomial-tree scatter, which returns this rank's block. Only the root passes `data`, in rank
+/// order. `lens` has the length of every block.
 pub async fn scatter(
     peers: &CollectivePeers,
     root: u32,
@@ -197,7 +203,8 @@ pub async fn scatter(
         }
         _ => peers.get_any((me - reach + root) % size).await?,
     };
-    // In the root's measure: a rank that asked for less must not keep theirs from others.
+    // Split by the length that actually arrived, so that this rank's mismatch does not deprive the
+    // ranks below it of their blocks.
     let measure = TreeMeasure { due: total(&lens, me, reach), came: all.len() as u64 };
     let part = |from, count| measure.of(total(&lens, from, count));
     let mut sends = Vec::new();
@@ -215,14 +222,13 @@ pub async fn scatter(
     super::exactly(slice(&all, 0, part(me, 1)), total(&lens, me, 1))
 }
 
-/// How many bytes came where so many were due.
+/// The ratio of received to expected bytes.
 struct TreeMeasure {
     due: u64,
     came: u64,
 }
 
 impl TreeMeasure {
-    /// What came of so many of the bytes that were due.
     fn of(&self, due: u64) -> u64 {
         let came = u128::from(due) * u128::from(self.came);
         let came = came.checked_div(u128::from(self.due)).unwrap_or(0);
@@ -230,18 +236,18 @@ impl TreeMeasure {
     }
 }
 
-/// The same, from that of the root on.
+/// Rotates the lengths so that the root's comes first.
 fn from_root(lens: &[u64], root: u32) -> Vec<u64> {
     let (before, after) = lens.split_at(lens.len().min(root as usize));
     [after, before].concat()
 }
 
-/// So many of these together, from this one on.
+/// Returns the sum of `count` lengths, starting at index `from`.
 fn total(lens: &[u64], from: u32, count: u32) -> u64 {
     lens.iter().skip(from as usize).take(count as usize).sum()
 }
 
-/// Cuts bytes into pieces of these lengths, as far as they go.
+/// Splits bytes into blocks of these lengths. Blocks past the end are truncated or empty.
 pub fn cut(bytes: &Bytes, lens: &[u64]) -> Vec<Bytes> {
     let mut at = 0;
     let piece = |len: &u64| {
@@ -252,7 +258,7 @@ pub fn cut(bytes: &Bytes, lens: &[u64]) -> Vec<Bytes> {
     lens.iter().map(piece).collect()
 }
 
-/// A part of bytes, as far as they go.
+/// Returns a range of bytes, clamped to their end.
 pub fn slice(bytes: &Bytes, at: u64, len: u64) -> Bytes {
     let end = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(bytes.len());
     bytes.slice(end(at)..end(at.saturating_add(len)))

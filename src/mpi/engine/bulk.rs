@@ -1,6 +1,7 @@
-//! The bytes of long messages between nodes: the receiver asks for them on a stream of its own, and
-//! tasks of the data plane move them from the sender's memory to the receiver's, whatever the ranks
-//! do meanwhile.
+//! The payload transfer of a remote rendezvous.
+//!
+//! The receiver's node requests the payload on a new QUIC stream. Data-plane tasks on both nodes
+//! then move it from the sender's memory to the receiver's, without involving either rank.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,9 +18,9 @@ use crate::mpi::constants as c;
 use crate::net::{BulkStream, ServiceId};
 use crate::wire::mpi::{MpiPull, RankRoute};
 
-/// Longest that a stream may take to begin, or stand still.
+/// How long a stream may take to open, or go without progress.
 const STALL: Duration = Duration::from_secs(60);
-/// Pieces of the network taken at once.
+/// The most network chunks that one read returns.
 const CHUNKS: usize = 32;
 
 impl RankWorld {
@@ -58,7 +59,7 @@ impl RankWorld {
         let node = *self.nodes.get(ask.route.to as usize).ok_or(lost)?;
         let bulk = remote.net.bulk(node, ServiceId::Mpi, ask, Instant::now() + STALL).await;
         let mut stream = bulk.map_err(|error| {
-            tracing::debug!(%error, "the bytes of a message could not be asked for");
+            tracing::debug!(%error, "failed to request the payload of an MPI message");
             lost
         })?;
         let _ = stream.send.finish();
@@ -77,7 +78,8 @@ impl RankWorld {
         into.end()
     }
 
-    /// Sends the bytes of a message to the receiver that asks for them.
+    /// Streams the payload to the receiver that requested it, in the background, and completes the
+    /// send.
     pub(super) fn push(
         self: &Arc<Self>,
         ask: &MpiPull,
@@ -89,7 +91,7 @@ impl RankWorld {
         remote.net.spawn(self.abort_on_panic(async move {
             let class = match write(&sending, most, &mut stream).await {
                 Ok(()) => {
-                    // Fails only with the stream.
+                    // This fails only if the stream has failed, which the receiver sees.
                     let _ = stream.send.finish();
                     return sending.request.complete(RequestStatus::EMPTY, None);
                 }
@@ -113,13 +115,13 @@ async fn write(sending: &RendezvousSend, most: u64, stream: &mut BulkStream) -> 
             return Err(c::MPIX_ERR_PROC_FAILED);
         }
         done += len;
-        // The first packets leave before the rest is packed.
+        // Let the first packets leave before the rest is packed.
         yield_now().await;
     }
     Ok(())
 }
 
-/// Writes the bytes of a stream to where they go.
+/// Writes the chunks of a stream to the receive target.
 struct BulkSink<'a> {
     place: BulkPlace<'a>,
     most: u64,
@@ -127,9 +129,9 @@ struct BulkSink<'a> {
 }
 
 enum BulkPlace<'a> {
-    /// One run of bytes, which each packet is copied to.
+    /// A contiguous buffer, into which each chunk is copied directly.
     Run(&'a MemorySpan),
-    /// Elements; bytes are put together before they are unpacked.
+    /// A non-contiguous buffer, with a staging buffer and the number of bytes already unpacked.
     Guest(&'a MemorySpan, BytesMut, u64),
     Host(Vec<u8>),
 }

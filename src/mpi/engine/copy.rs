@@ -1,4 +1,4 @@
-//! Copies the bytes of a message from the sender's memory to the receiver's.
+//! Copies the payload of a message from the sender's memory to the receiver's.
 
 use bytes::Bytes;
 
@@ -6,27 +6,25 @@ use super::inbox::MessageBody;
 use super::message_ring::ShortMessage;
 use super::{MemorySpan, RequestStatus, SendPayload, SendTarget};
 use crate::mpi::constants as c;
-use crate::mpi::error::Result;
+use crate::mpi::error::{MpiError, Result};
 
-/// What is copied at once where the elements do not lie in one piece.
+/// The number of bytes that are packed at a time, for a stream or a non-contiguous datatype.
 pub const PIECE: u64 = 256 << 10;
-/// Most bytes of one message that the host takes into memory of its own.
+/// The largest payload that may be copied into host memory.
 const MOST_HOST: u64 = 1 << 30;
 
-/// What was copied: how many bytes, and those that went to the host.
+/// The number of bytes copied, and the bytes themselves if the target is in host memory.
 pub type CopyResult = (u64, Option<Bytes>);
 
-/// Whose fault it is that it cannot be copied, by the error's class.
+/// The side whose buffer made a copy fail, with the error class.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CopyFault {
-    /// The sender's.
     Source(i32),
-    /// The receiver's.
     Target(i32),
 }
 
 impl SendPayload {
-    /// How many bytes it has.
+    /// Returns the packed size in bytes.
     pub fn bytes(&self) -> u64 {
         match self {
             Self::Guest(span) => span.bytes(),
@@ -34,7 +32,7 @@ impl SendPayload {
         }
     }
 
-    /// Copies all of it out; returns whether it could be read.
+    /// Packs the whole payload into a slice of the same size. Returns `false` if it is unreadable.
     pub(super) fn read(&self, into: &mut [u8]) -> bool {
         match self {
             Self::Guest(span) => {
@@ -47,7 +45,7 @@ impl SendPayload {
         }
     }
 
-    /// Bytes `skip..skip + len` of it.
+    /// Packs bytes `offset..offset + len` of the payload.
     pub(super) fn pack(&self, skip: u64, len: u64) -> Result<Bytes> {
         match self {
             Self::Guest(span) => Ok(span.pack(skip, len)?.into()),
@@ -69,7 +67,7 @@ impl From<SendPayload> for MessageBody {
 }
 
 impl MemorySpan {
-    /// Where its data begins, if it is one run of bytes.
+    /// Returns the address of the data, if it is contiguous.
     pub(super) fn run(&self) -> Option<u64> {
         let (from, _) = self.datatype.run(self.count)?;
         self.at.checked_add_signed(from)
@@ -87,7 +85,7 @@ impl MemorySpan {
         Ok(bytes)
     }
 
-    /// Copies a message in, as much as fits; returns the status of its receive.
+    /// Unpacks as much of a short message as fits, and returns the status of the receive.
     pub(super) fn take_short(&self, message: &ShortMessage) -> RequestStatus {
         let all = message.bytes();
         let fits = all.get(..usize::try_from(self.bytes()).unwrap_or(usize::MAX)).unwrap_or(all);
@@ -99,14 +97,14 @@ impl MemorySpan {
         RequestStatus::received(&message.envelope, bytes as u64, error)
     }
 
-    /// Copies bytes in, to the data from `skip` on.
+    /// Unpacks bytes into the buffer, starting at this offset of its packed form.
     pub(super) fn unpack(&self, skip: u64, bytes: &[u8]) -> Result<()> {
         self.datatype.unpack(&self.memory, self.at, self.count, skip, bytes)
     }
 }
 
 impl SendTarget {
-    /// How many bytes it takes.
+    /// Returns the size of the largest message that fits.
     pub(super) fn room(&self) -> u64 {
         match self {
             Self::Guest(span) => span.bytes(),
@@ -115,26 +113,26 @@ impl SendTarget {
     }
 }
 
-/// So many bytes of the host, unless that is too much.
+/// Allocates a zeroed buffer, or fails with `MPI_ERR_NO_MEM`.
 pub fn host_memory(len: u64) -> Result<Vec<u8>> {
     let mut bytes = host_room(len)?;
-    bytes.resize(usize::try_from(len).unwrap_or_default(), 0);
+    bytes.resize(usize::try_from(len).expect("the allocation has checked the length"), 0);
     Ok(bytes)
 }
 
-/// An empty vector with room for as many.
+/// Allocates an empty vector with this capacity, or fails with `MPI_ERR_NO_MEM`.
 pub fn host_room(len: u64) -> Result<Vec<u8>> {
-    let none = || crate::mpi::error::MpiError::new(c::MPI_ERR_NO_MEM, "the message is too long");
+    let none = || MpiError::new(c::MPI_ERR_NO_MEM, "the message is too large to buffer");
     let len = usize::try_from(len).ok().filter(|len| *len as u64 <= MOST_HOST).ok_or_else(none)?;
     let mut bytes = Vec::new();
     bytes.try_reserve_exact(len).map_err(|_| none())?;
     Ok(bytes)
 }
 
-/// Copies as much as fits. What is with another node is not copied here.
+/// Copies as much of a payload as fits into the target. The payload must be on this node.
 pub fn copy(target: &SendTarget, body: &MessageBody) -> std::result::Result<CopyResult, CopyFault> {
-    let source = |error: crate::mpi::error::MpiError| CopyFault::Source(class(&error));
-    let into = |error: crate::mpi::error::MpiError| CopyFault::Target(class(&error));
+    let source = |error: MpiError| CopyFault::Source(class(&error));
+    let into = |error: MpiError| CopyFault::Target(class(&error));
     match (target, body) {
         (_, MessageBody::Away(..)) => Err(CopyFault::Source(c::MPI_ERR_INTERN)),
         (SendTarget::Host(most), MessageBody::Host(bytes)) => {
@@ -162,7 +160,7 @@ pub fn copy(target: &SendTarget, body: &MessageBody) -> std::result::Result<Copy
             let mut done = 0;
             while done < len {
                 let piece = usize::try_from(len - done).unwrap_or(usize::MAX).min(buffer.len());
-                let Some(bytes) = buffer.get_mut(..piece) else { break };
+                let bytes = &mut buffer[..piece];
                 from.datatype
                     .pack(&from.memory, from.at, from.count, done, bytes)
                     .map_err(source)?;
@@ -174,6 +172,6 @@ pub fn copy(target: &SendTarget, body: &MessageBody) -> std::result::Result<Copy
     }
 }
 
-fn class(error: &crate::mpi::error::MpiError) -> i32 {
+fn class(error: &MpiError) -> i32 {
     error.class().unwrap_or(c::MPI_ERR_OTHER)
 }

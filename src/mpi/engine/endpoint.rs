@@ -1,4 +1,4 @@
-//! The endpoint of a rank: how it sends to other ranks and receives from them.
+//! A rank's interface to the engine: sends, receives, probes and failure handling.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -21,7 +21,6 @@ use crate::id::NodeId;
 use crate::instance::CallControl;
 use crate::mpi::coll::meeting::Meetings;
 use crate::mpi::constants as c;
-use crate::mpi::memory::RankMemory;
 use crate::wire::mpi::{MpiTold, RankRoute};
 
 /// Sends to and receives from the other ranks of a world, for one rank.
@@ -30,19 +29,18 @@ pub struct RankEndpoint {
     world: Arc<RankWorld>,
     rank: u32,
     place: Arc<LocalRank>,
-    memory: OnceLock<RankMemory>,
     left: AtomicBool,
 }
 
 impl RankEndpoint {
-    /// Of a rank of a world.
+    /// Creates the endpoint of a rank, which must be placed on this node.
     pub fn new(world: Arc<RankWorld>, rank: u32) -> Arc<Self> {
-        let place = world.here(rank).cloned().unwrap_or_default();
+        let place = world.here(rank).cloned().expect("an endpoint belongs to a rank on this node");
         place.taken.store(true, Ordering::Release);
-        Arc::new(Self { world, rank, place, memory: OnceLock::new(), left: AtomicBool::new(false) })
+        Arc::new(Self { world, rank, place, left: AtomicBool::new(false) })
     }
 
-    /// Of a program that is a world of its own.
+    /// Creates the endpoint of a program that runs outside a job, as a world of one rank.
     pub fn alone(control: &Arc<CallControl>, runtime: Handle) -> Arc<Self> {
         let endpoint = Self::new(RankWorld::local(1, runtime), 0);
         endpoint.place.control.get_or_init(|| control.clone());
@@ -54,22 +52,21 @@ impl RankEndpoint {
         self.world.runtime.spawn(self.world.abort_on_panic(task)).abort_handle()
     }
 
-    /// The rank in the world.
+    /// Returns the world rank.
     pub fn rank(&self) -> u32 {
         self.rank
     }
 
-    /// Ranks in the world.
+    /// Returns the number of ranks in the world.
     pub fn size(&self) -> u32 {
         self.world.size()
     }
 
-    /// The node of a rank.
     pub fn node_of(&self, rank: u32) -> Option<NodeId> {
         self.world.nodes.get(rank as usize).copied()
     }
 
-    /// The name of the node that it is on.
+    /// Returns the name of this rank's node.
     pub fn node_name(&self) -> String {
         match &self.world.remote {
             Some(_) => self.world.me.to_string(),
@@ -77,24 +74,20 @@ impl RankEndpoint {
         }
     }
 
-    /// Tells where the rank's memory is.
-    pub fn has_memory(&self, memory: &RankMemory) {
-        self.memory.get_or_init(|| memory.clone());
-    }
-
-    /// The rank ends, with or without `MPI_Finalize`. The first time counts.
+    /// Tells all nodes that the rank has exited, which is a failure unless it is `finalized`. Only
+    /// the first call has an effect.
     pub fn leave(&self, finalized: bool) {
         if self.left.swap(true, Ordering::AcqRel) {
             return;
         }
         self.world.empty_rings();
         self.world.tell_all(&MpiTold::Ended(self.rank, finalized));
-        let why = format!("rank {} of the MPI job ended without MPI_Finalize", self.rank);
+        let why = format!("rank {} of the MPI job exited without MPI_Finalize", self.rank);
         self.world.ended(self.rank, finalized, &why);
         self.world.forget_if_over();
     }
 
-    /// Notes in which call the rank waits.
+    /// Records the MPI function in which the rank is blocked, for error messages.
     pub fn waits_in(&self, call: Option<&'static str>) {
         *self.place.waits_in.lock() = call;
     }
@@ -104,13 +97,13 @@ impl RankEndpoint {
         self.world.spread
     }
 
-    /// Whether spinning is worth it: not where ranks share cores, or where it failed before.
+    /// Whether busy-polling is likely to succeed. It is not if ranks share workers, or after recent
+    /// misses.
     pub fn may_spin(&self) -> bool {
         self.world.may_spin()
     }
 
-    /// Spins until `look` is ready, as long as a running rank may need to send. `None` if it was
-    /// not.
+    /// Busy-polls until `poll` is ready. Returns `None` if the time limit expires first.
     pub fn spin<T>(&self, mut look: impl FnMut() -> Poll<T>) -> Option<T> {
         let mut found = Poll::Pending;
         self.place.inbox.set_spinning(true);
@@ -124,10 +117,10 @@ impl RankEndpoint {
         }
     }
 
-    /// Begins to receive, and looks out for the message from the first moment on.
+    /// Starts a receive and busy-polls for its message. The returned request may still be pending.
     pub fn expect(&self, pattern: MatchPattern, target: SendTarget) -> Arc<RankRequest> {
         let mailbox = &self.place.inbox;
-        // A short message needs no posted receive. A longer one would be copied twice without.
+        // A short message needs no posted receive. A larger one would be copied twice without one.
         if let SendTarget::Guest(span) = &target
             && span.bytes() <= MOST as u64
         {
@@ -144,7 +137,8 @@ impl RankEndpoint {
         request
     }
 
-    /// The message for a receive of `room` bytes from this node, if it comes through a ring at once or after a spin.
+    /// The fast path of a receive: returns a matching message of at most `capacity` bytes, if a
+    /// local sender puts one into a ring before busy-polling ends. Posts no receive.
     pub fn receive_short(
         &self,
         pattern: &MatchPattern,
@@ -161,7 +155,8 @@ impl RankEndpoint {
         self.take_direct(pattern, room)
     }
 
-    /// Sends through a ring; `false` if the receiver has none with room now.
+    /// The fast path of a send: writes a message into the receiver's ring. Returns `false` if the
+    /// caller must use [`Self::send`] instead.
     pub fn send_short(&self, to: u32, envelope: Envelope, bytes: &[u8]) -> bool {
         let len = bytes.len() as u64;
         let fill = |into: &mut [u8]| {
@@ -192,7 +187,7 @@ impl RankEndpoint {
         self.world.trouble.load(Ordering::Acquire)
     }
 
-    /// Reads the network for a moment, or until something comes for this rank.
+    /// Polls the network until this time, or until something arrives for this rank.
     pub fn listen(&self, until: Instant) {
         let seen = self.place.inbox.visits();
         self.spinner(None).look_until(until, &mut || self.place.inbox.visits() != seen);
@@ -210,19 +205,20 @@ impl RankEndpoint {
         RankSpinner::new(&self.world, &self.place, source)
     }
 
-    /// Where ranks of this node meet, unless all ranks are to exchange messages.
+    /// Returns this node's shared-memory collectives, or `None` if they are disabled.
     pub fn meetings(&self) -> Option<&Meetings> {
         (!self.world.meetings.are_closed()).then_some(&self.world.meetings)
     }
 
-    /// Counts what one rank of this node took of another in memory, as if it had been sent.
+    /// Counts a shared-memory copy between two local ranks as a message.
     pub fn took(&self, from: u32, to: u32, bytes: u64) {
         if let Some(place) = self.world.here(from) {
             place.count(to, self.world.nodes.len(), bytes);
         }
     }
 
-    /// Starts a send to a rank of the world. The [engine](crate::mpi::engine) describes the protocols.
+    /// Starts a send to a rank of the world. The [engine](crate::mpi::engine) describes the
+    /// protocols.
     pub fn send(
         &self,
         to: u32,
@@ -251,7 +247,7 @@ impl RankEndpoint {
         request
     }
 
-    /// Begins to receive.
+    /// Starts a receive: matches the oldest unexpected message, or else posts the receive.
     pub fn receive(&self, pattern: MatchPattern, target: SendTarget) -> Arc<RankRequest> {
         let request = RankRequest::pending();
         let mut inbox = self.place.inbox.lock();
@@ -282,7 +278,8 @@ impl RankEndpoint {
         request
     }
 
-    /// Waits for a receive that nobody can wait for again: doubt ends it.
+    /// Waits for the request of a blocking receive. The program cannot resume that request later,
+    /// so a pending failure or a finalized source fails it.
     pub async fn received(&self, request: &Arc<RankRequest>) -> RequestStatus {
         let settled = std::future::poll_fn(|cx| {
             let settled = request.poll_settled(cx.waker()).or_else(|| {
@@ -297,19 +294,20 @@ impl RankEndpoint {
         }
         match self.cancel(request) {
             true => RequestStatus::failed(c::MPIX_ERR_PROC_FAILED),
-            // It has just taken a message.
+            // A message has just matched the receive.
             false => request.done().await,
         }
     }
 
-    /// What was sent, is done for this rank, and has not left its node.
+    /// Returns the requests of this rank's buffered sends, which are complete for the program but
+    /// have not left this node.
     pub fn kept(&self) -> Vec<Arc<RankRequest>> {
         self.world.remote.as_ref().map(|remote| remote.kept(self.rank)).unwrap_or_default()
     }
 
-    /// Withdraws a receive that has not matched, or a send that was not matched; whether it could
-    /// at once. The request is then complete, as cancelled; so it will be, if that is not too late,
-    /// when the receiver of a send on another node says so.
+    /// Cancels a send or a receive that has not matched, and returns whether it has now completed
+    /// as cancelled. A remote send is cancelled later, if the receiver's node confirms that it has
+    /// not matched.
     pub fn cancel(&self, request: &Arc<RankRequest>) -> bool {
         let withdrawn = match request.place() {
             WaitingPlace::Nowhere => false,
@@ -329,12 +327,13 @@ impl RankEndpoint {
         withdrawn
     }
 
-    /// Looks for a message.
+    /// Returns the first matching message without receiving it.
     pub fn probe(&self, pattern: &MatchPattern) -> Option<ProbeResult> {
         self.place.inbox.lock().find(pattern)
     }
 
-    /// Looks for a message; `Err` with the class of what prevents that one comes.
+    /// Like [`Self::probe`], but returns an error class if a failure may keep the message from
+    /// arriving.
     pub fn look(&self, pattern: &MatchPattern) -> Result<Option<ProbeResult>, i32> {
         let inbox = self.place.inbox.lock();
         if let Some(class) = self.world.is_over(pattern.context) {
@@ -349,7 +348,8 @@ impl RankEndpoint {
         }
     }
 
-    /// Waits for a message; `Err` with the class of what made that impossible.
+    /// Waits for a matching message without receiving it. Returns an error class if a failure may
+    /// keep it from arriving.
     pub async fn wait_probe(&self, pattern: &MatchPattern) -> Result<ProbeResult, i32> {
         if let Some(found) = self.look(pattern)? {
             return Ok(found);
@@ -357,7 +357,8 @@ impl RankEndpoint {
         let _probing = ProbeCount::begin(&self.place);
         loop {
             let arrived = self.place.inbox.arrived.notified();
-            // Asked first: the sender may send and end in between.
+            // Check this before probing, because the source may send and then finalize between the
+            // two.
             let in_vain = self.world.is_in_vain(pattern);
             if let Some(found) = self.look(pattern)? {
                 return Ok(found);
@@ -369,14 +370,14 @@ impl RankEndpoint {
         }
     }
 
-    /// Takes a message out of the queue.
+    /// Removes the first matching message from the inbox, for `MPI_Mprobe`.
     pub fn take(&self, pattern: &MatchPattern) -> Option<(ProbeResult, ProbedMessage)> {
         let mut inbox = self.place.inbox.lock();
         let found = inbox.find(pattern)?;
         inbox.take(pattern).map(|inner| (found, ProbedMessage { inner }))
     }
 
-    /// Receives a message that was taken.
+    /// Starts to receive a message that [`Self::matched_probe`] returned.
     pub fn receive_taken(&self, message: ProbedMessage, target: SendTarget) -> Arc<RankRequest> {
         let request = RankRequest::pending();
         let Envelope { context, source, tag } = message.inner.envelope;
@@ -387,41 +388,42 @@ impl RankEndpoint {
         request
     }
 
-    /// Ranks that ended without `MPI_Finalize`, or were lost with their node, in order.
+    /// Returns the ranks that exited without `MPI_Finalize` or were lost with their node, in
+    /// ascending order.
     pub fn failed(&self) -> Vec<u32> {
         self.world.failed()
     }
 
-    /// Says whether the rank can handle errors: else the job ends when a rank fails. So it does
-    /// when no rank of a node can.
+    /// Declares whether this rank handles errors. A rank failure aborts the job if any node has
+    /// running ranks of which none does.
     pub fn survives_failures(&self, survives: bool) {
         self.place.survives.store(survives, Ordering::Release);
     }
 
-    /// Ends the job: all its ranks on all nodes, but for this one, which is to end by itself.
+    /// Aborts the job and terminates its other ranks on all nodes. This rank must exit by itself.
     pub fn abort(&self, code: i32, why: &str) {
         self.world.abort(code, why, Some(self.rank));
     }
 
-    /// Why the job was aborted, if it was, and with which code.
+    /// Returns the exit code and the reason, if the job was aborted.
     pub fn aborted(&self) -> Option<(i32, String)> {
         self.world.fate.lock().aborted.clone()
     }
 
-    /// Leaves a collective, by its context and tag: ranks that wait for this one in it get this
-    /// class of error.
+    /// Abandons a collective after an error. Ranks that wait for this one in it get this error
+    /// class.
     pub fn leave_collective(&self, context: u64, tag: i32, class: i32) {
         self.world.empty_rings();
         self.world.leave_collective(self.rank, context, tag, class);
     }
 
-    /// The class of error with which the rank left a collective, if it did.
+    /// Returns the error class, if this rank has abandoned the collective.
     pub fn has_left_collective(&self, context: u64, tag: i32) -> Option<i32> {
         self.world.has_left_collective(self.rank, context, tag)
     }
 
-    /// Revokes a communicator, by its context, on all nodes: its calls, also in collectives, fail
-    /// with `MPIX_ERR_REVOKED` from now on. `false` when there are too many.
+    /// Revokes a communicator on all nodes, so that its operations and collectives fail with
+    /// `MPIX_ERR_REVOKED`. Returns `false` if too many have been revoked.
     pub fn revoke(&self, context: u64) -> bool {
         match self.world.revoked(context) {
             Some(true) => {
@@ -433,29 +435,28 @@ impl RankEndpoint {
         }
     }
 
-    /// Why a communicator is of no use any more, if it is not: it was revoked, or the job aborted.
+    /// Returns an error class if the communicator was revoked or the job was aborted.
     pub fn is_over(&self, context: u64) -> Option<i32> {
         self.world.is_over(context)
     }
 
-    /// Whether it was revoked.
     pub fn is_revoked(&self, context: u64) -> bool {
         self.world.is_revoked(context)
     }
 
-    /// Says which ranks of the world a communicator has: then failures of others do not end its
-    /// receives from any source.
+    /// Registers the world ranks of a communicator, so that failures of other ranks do not affect
+    /// it.
     pub fn has_members(&self, context: u64, ranks: &[u32]) {
         self.world.has_members(context, ranks);
     }
 
-    /// The rank has freed such a communicator.
+    /// Undoes [`Self::register_members`] when the rank frees the communicator.
     pub fn forgets_members(&self, context: u64) {
         self.world.forgets_members(context);
     }
 
-    /// The rank knows of the failures that there were in a communicator: they do not end receives
-    /// from any source any more. Returns the failed.
+    /// Acknowledges the failures in a communicator so far, so that they no longer interrupt
+    /// receives from `MPI_ANY_SOURCE`. Returns the failed ranks.
     pub fn acknowledge(&self, context: u64) -> Vec<u32> {
         self.world.acknowledge(self.rank, context)
     }
@@ -467,7 +468,7 @@ impl Drop for RankEndpoint {
     }
 }
 
-/// Counts who waits for a message to probe.
+/// Counts a blocked probe in its mailbox while it is alive.
 struct ProbeCount<'a>(&'a LocalRank);
 
 impl<'a> ProbeCount<'a> {

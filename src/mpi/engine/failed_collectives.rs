@@ -1,6 +1,8 @@
-//! Ranks that could not do their part in a collective. Ranks that wait for them in it are told, and
-//! messages that arrive for them are completed for their senders. So an error at one rank ends that
-//! collective at all ranks that depend on it, and ends nothing else.
+//! Propagates one rank's error in a collective.
+//!
+//! When a rank abandons a collective, receives from it in that collective fail with its error, and
+//! messages to it are discarded and completed. The collective thus fails on all ranks that depend
+//! on that rank, and nothing else is affected.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -13,16 +15,16 @@ use super::{Envelope, MatchPattern, RequestStatus};
 use crate::mpi::constants as c;
 use crate::wire::mpi::MpiTold;
 
-/// Most parts that are known of; the oldest are forgotten.
+/// The most entries that are remembered. The oldest are evicted first.
 const MOST: usize = 1 << 12;
-/// The bits of a tag that number the collectives of a communicator; the others tell messages of one
-/// collective apart.
+/// The bits of a tag that number a communicator's collectives. The others distinguish messages
+/// within one collective.
 const NUMBER: i32 = 0x3fff_ffff;
 
-/// One rank's part in a collective: its context, its number there, and the rank in the world.
+/// A context, the number of a collective in it, and a world rank.
 type CollectivePart = (u64, i32, u32);
 
-/// The ranks of a world that left a collective, and why.
+/// The ranks that have abandoned a collective, with their error classes.
 #[derive(Debug, Default)]
 pub struct FailedCollectives {
     known: HashMap<CollectivePart, i32>,
@@ -30,7 +32,7 @@ pub struct FailedCollectives {
 }
 
 impl FailedCollectives {
-    /// Whether that is news.
+    /// Returns `false` if the entry is already known.
     fn add(&mut self, part: CollectivePart, class: i32) -> bool {
         if self.known.contains_key(&part) {
             return false;
@@ -42,15 +44,16 @@ impl FailedCollectives {
         }
         self.order.push_back(part);
         self.known.insert(part, class);
+        debug_assert_eq!(self.known.len(), self.order.len(), "the eviction queue is out of sync");
         true
     }
 
-    /// Why a rank takes no part any more in the collective of a message.
+    /// Returns the error class, if the rank has abandoned this collective.
     fn of(&self, context: u64, tag: i32, rank: u32) -> Option<i32> {
         self.known.get(&(context, tag & NUMBER, rank)).copied()
     }
 
-    /// Why nothing will come that a receive takes.
+    /// Returns the error class, if the source of a receive has abandoned its collective.
     pub fn no_receive(&self, pattern: &MatchPattern) -> Option<i32> {
         if self.known.is_empty() || !is_collective(pattern.context) {
             return None;
@@ -60,7 +63,7 @@ impl FailedCollectives {
 }
 
 impl RankWorld {
-    /// Why a rank takes no part in a collective any more.
+    /// Returns the error class, if the rank has abandoned this collective.
     pub(super) fn has_left_collective(&self, rank: u32, context: u64, tag: i32) -> Option<i32> {
         if !self.trouble.load(Ordering::Acquire) {
             return None;
@@ -68,14 +71,14 @@ impl RankWorld {
         self.fate.lock().left_collectives.of(context, tag, rank)
     }
 
-    /// Whether a message is for a rank that waits for none any more in its collective. Look with
-    /// that rank's inbox locked, if it is here.
+    /// Whether the receiver of a message has abandoned its collective. If the receiver is local,
+    /// call this with its inbox locked.
     pub(super) fn is_idle(&self, to: u32, envelope: &Envelope) -> bool {
         is_collective(envelope.context)
             && self.has_left_collective(to, envelope.context, envelope.tag).is_some()
     }
 
-    /// A rank here takes no part in a collective any more, for this reason.
+    /// Records that a local rank has abandoned a collective, and notifies the other nodes.
     pub(super) fn leave_collective(
         self: &Arc<Self>,
         rank: u32,
@@ -88,7 +91,8 @@ impl RankWorld {
         }
     }
 
-    /// The same of any rank; whether that is news.
+    /// Records that a rank on any node has abandoned a collective, and completes the local requests
+    /// that depend on it. Returns `false` if nothing has changed.
     pub(super) fn left_collective(
         self: &Arc<Self>,
         rank: u32,
@@ -106,8 +110,9 @@ impl RankWorld {
         }
         self.trouble.store(true, Ordering::Release);
         for (receiver, place) in self.places_here() {
-            let of = |in_context: u64, of: Option<i32>| {
-                in_context == context && of.is_some_and(|of| of & NUMBER == tag & NUMBER)
+            let of = |other_context: u64, other_tag: Option<i32>| {
+                other_context == context
+                    && other_tag.is_some_and(|other| other & NUMBER == tag & NUMBER)
             };
             let its = |posted: &PostedReceive| {
                 of(posted.pattern.context, posted.pattern.tag)
@@ -134,7 +139,7 @@ mod tests {
     fn parts_are_known_by_their_number_and_the_oldest_are_forgotten() {
         let mut left = FailedCollectives::default();
         assert!(left.add((3, 7, 1), 15));
-        assert!(!left.add((3, 7, 1), 16), "the first reason stays");
+        assert!(!left.add((3, 7, 1), 16), "the first error should be kept");
         let pattern = |context, tag, rank| MatchPattern {
             context,
             source: Some(0),

@@ -1,8 +1,15 @@
-//! Failures: of ranks and nodes, revoked communicators, and aborted jobs.
+//! Failed ranks and nodes, revoked communicators and aborted jobs, with the semantics of User-Level
+//! Failure Mitigation (ULFM).
 //!
-//! A rank that ends without `MPI_Finalize`, or whose node is lost, has failed. Requests that depend
-//! on it then complete with `MPIX_ERR_PROC_FAILED`. Unless a rank here can handle its errors, the
-//! job ends.
+//! A rank has failed if it exits without `MPI_Finalize` or its node is lost. Requests that depend
+//! on it complete with `MPIX_ERR_PROC_FAILED`, as do all collectives of its communicators. A
+//! receive from `MPI_ANY_SOURCE` stays posted, but reports `MPIX_ERR_PROC_FAILED_PENDING` until its
+//! rank acknowledges the failure. A node aborts the job unless one of its running ranks handles
+//! errors.
+//!
+//! No request waits for a failure that has already been handled: an event is recorded before the
+//! inboxes are swept, and a new request checks for events with its inbox locked. Either the check
+//! sees the event, or the sweep sees the request.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -19,23 +26,22 @@ use crate::mpi::contexts;
 use crate::wire::jobs::waited;
 use crate::wire::mpi::{MAX_WHY, MpiTold};
 
-/// Most communicators of a job that can be revoked, and most whose members are known.
+/// The limit on revoked communicators, registered communicators and acknowledgements, each per job.
 const MOST_CONTEXTS: usize = 1 << 16;
 
-/// What is known to have ended.
+/// The exits, failures, revocations and abort of a job, as far as this node knows.
 #[derive(Debug, Default)]
 pub struct KnownEnds {
-    /// Ranks that have ended; whether they failed.
+    /// The ranks that have exited, with `true` for those that failed.
     pub gone: BTreeMap<u32, bool>,
     revoked: BTreeSet<u64>,
-    /// Why the job was aborted, and with which code.
+    /// The exit code and the reason, if the job was aborted.
     pub aborted: Option<(i32, String)>,
-    /// The ranks of communicators, and how many ranks of this node have it; of one that is not
-    /// here, all.
+    /// The world ranks of each communicator, and how many local ranks hold it. A communicator
+    /// without an entry is assumed to contain all ranks.
     members: HashMap<u64, (Arc<[u32]>, usize)>,
-    /// Failures that a rank has acknowledged for a communicator.
+    /// The failures that have been acknowledged, by rank and context.
     acknowledged: HashMap<(u32, u64), BTreeSet<u32>>,
-    /// Ranks that could not do their part in a collective.
     pub left_collectives: FailedCollectives,
 }
 
@@ -44,15 +50,15 @@ impl KnownEnds {
         self.gone.iter().filter(|(_, failed)| **failed).map(|(rank, _)| *rank)
     }
 
-    /// Whether a communicator has a rank that failed, and this is what its collectives say: none of
-    /// those can be completed by all any more, so none of its ranks is to wait for another.
+    /// Whether this is the collective context of a communicator with a failed rank. Such a
+    /// collective cannot complete on all ranks, so no rank may wait in one.
     fn is_broken(&self, context: u64) -> bool {
         let members = self.members.get(&(context & !1));
         let of = |failed: u32| members.is_none_or(|(members, _)| members.contains(&failed));
         is_collective(context) && self.failed().any(of)
     }
 
-    /// Failed ranks of a communicator that a rank has not acknowledged.
+    /// Whether a communicator has a failed rank that `rank` has not acknowledged.
     fn unknown(&self, rank: u32, context: u64) -> bool {
         let members = self.members.get(&(context & !1));
         let acknowledged = self.acknowledged.get(&(rank, context & !1));
@@ -62,7 +68,7 @@ impl KnownEnds {
         })
     }
 
-    /// Why nothing can be done in a context.
+    /// Returns an error class if the job was aborted or the communicator was revoked.
     fn is_over(&self, context: u64) -> Option<i32> {
         match &self.aborted {
             Some(_) => Some(c::MPI_ERR_PROC_ABORTED),
@@ -70,7 +76,7 @@ impl KnownEnds {
         }
     }
 
-    /// Why a rank cannot receive this, if nothing is there that it takes.
+    /// Returns an error class if no further message can match this pattern.
     fn no_receive(&self, pattern: &MatchPattern) -> Option<i32> {
         if let Some(class) = self.is_over(pattern.context) {
             return Some(class);
@@ -81,29 +87,29 @@ impl KnownEnds {
         failed.or_else(|| self.left_collectives.no_receive(pattern))
     }
 
-    /// Whether a program's own receive is from a rank that has ended in order: it may be cancelled
-    /// still.
+    /// Whether a point-to-point receive of the program names a source that has finalized. Such a
+    /// receive stays posted, because the program may still cancel it.
     fn is_in_vain(&self, pattern: &MatchPattern) -> bool {
         let finalized = |source: u32| self.gone.get(&source) == Some(&false);
         let own = pattern.context & 1 == 0 && pattern.context >> contexts::BEGIN == 0;
         own && pattern.world_source.is_some_and(finalized)
     }
 
-    /// Whether a receive from any source may wait for one that has failed, and its rank has not
-    /// acknowledged that.
+    /// Whether this is a receive from `MPI_ANY_SOURCE` in a communicator with a failure that `rank`
+    /// has not acknowledged.
     fn is_doubtful(&self, rank: u32, pattern: &MatchPattern) -> bool {
         pattern.source.is_none() && self.unknown(rank, pattern.context)
     }
 }
 
-/// Whether messages of a communicator's collectives have this context: it is odd, and none of the
-/// special ones.
+/// Whether this is the collective context of a communicator: odd, and not an internal one.
 pub fn is_collective(context: u64) -> bool {
     context & 1 == 1 && context >> contexts::BEGIN == 0
 }
 
 impl RankWorld {
-    /// Why a message cannot be sent. Look with the receiver's inbox locked, if it is here.
+    /// Returns an error class if a message cannot be sent. If the receiver is local, call this with
+    /// its inbox locked.
     pub(super) fn no_send(&self, to: u32, context: u64) -> Option<i32> {
         if !self.trouble.load(Ordering::Acquire) {
             return None;
@@ -113,8 +119,8 @@ impl RankWorld {
         fate.is_over(context).or_else(|| lost().then_some(c::MPIX_ERR_PROC_FAILED))
     }
 
-    /// Why a message of another node is of no use. Whether its communicator has lost a rank is not
-    /// asked: a rank here may not have that communicator yet.
+    /// Whether a message from another node can never be received. This ignores failed members of
+    /// its communicator, because the local ranks may not have registered that communicator yet.
     pub(super) fn no_arrival(&self, to: u32, context: u64) -> bool {
         if !self.trouble.load(Ordering::Acquire) {
             return false;
@@ -123,7 +129,8 @@ impl RankWorld {
         fate.is_over(context).is_some() || fate.gone.contains_key(&to)
     }
 
-    /// Why nothing can be received in a context, whatever is there already.
+    /// Returns an error class if nothing can be received in a context, not even a message that has
+    /// already arrived.
     pub(super) fn is_over(&self, context: u64) -> Option<i32> {
         if !self.trouble.load(Ordering::Acquire) {
             return None;
@@ -131,7 +138,7 @@ impl RankWorld {
         self.fate.lock().is_over(context)
     }
 
-    /// Why a message will not come. Look with the rank's inbox locked.
+    /// Returns an error class if no further message can match. Call this with the inbox locked.
     pub(super) fn no_receive(&self, pattern: &MatchPattern) -> Option<i32> {
         if !self.trouble.load(Ordering::Acquire) {
             return None;
@@ -139,12 +146,12 @@ impl RankWorld {
         self.fate.lock().no_receive(pattern)
     }
 
-    /// Whether a message can only be waited for in vain. Look with the rank's inbox locked.
+    /// See [`FailureState::is_source_finalized`]. Call this with the inbox locked.
     pub(super) fn is_in_vain(&self, pattern: &MatchPattern) -> bool {
         self.trouble.load(Ordering::Acquire) && self.fate.lock().is_in_vain(pattern)
     }
 
-    /// Whether a message may not come. Look with the rank's inbox locked.
+    /// See [`FailureState::has_pending_failure`]. Call this with the inbox locked.
     pub(super) fn is_doubtful(&self, rank: u32, pattern: &MatchPattern) -> bool {
         self.trouble.load(Ordering::Acquire) && self.fate.lock().is_doubtful(rank, pattern)
     }
@@ -153,7 +160,8 @@ impl RankWorld {
         self.ranks_of(self.me).filter_map(|rank| Some((rank, self.here(rank)?)))
     }
 
-    /// A rank has ended, in order or not.
+    /// Records that a rank on any node has exited, and fails the requests that depend on it.
+    /// Messages from it whose payloads have already arrived can still be received.
     pub(super) fn ended(self: &Arc<Self>, rank: u32, finalized: bool, why: &str) {
         {
             let mut fate = self.fate.lock();
@@ -203,8 +211,8 @@ impl RankWorld {
         }
     }
 
-    /// A rank has failed: the job ends, unless a rank here can handle that. A node where none runs
-    /// leaves it to the others.
+    /// Aborts the job after a rank failure, unless a running local rank handles errors. A node
+    /// without running ranks leaves the decision to the others.
     fn judge(self: &Arc<Self>, why: &str) {
         let running = self.running();
         let survives = |rank: &u32| {
@@ -215,18 +223,18 @@ impl RankWorld {
         }
     }
 
-    /// A rank sat down, maybe too late.
+    /// Applies earlier failures and an earlier abort to a rank that has just started.
     pub(super) fn seated(self: &Arc<Self>, control: &CallControl) {
         let failed = self.failed().first().copied();
         if let Some(rank) = failed {
-            self.judge(&format!("rank {rank} of the MPI job ended without MPI_Finalize"));
+            self.judge(&format!("rank {rank} of the MPI job exited without MPI_Finalize"));
         }
         if let Some((_, why)) = &self.fate.lock().aborted {
             control.end_because(EndReason::JobAborted, why);
         }
     }
 
-    /// A node was lost, and its ranks with it.
+    /// Fails all ranks of a lost node.
     pub(super) fn node_lost(self: &Arc<Self>, node: NodeId) {
         for rank in self.ranks_of(node) {
             self.ended(
@@ -237,24 +245,26 @@ impl RankWorld {
         }
     }
 
-    /// Ends the job on all nodes; `but` is the rank that does this, and ends by itself.
+    /// Aborts the job on all nodes. `initiator` is the rank that requested it, which exits by
+    /// itself.
     pub(super) fn abort(self: &Arc<Self>, code: i32, why: &str, but: Option<u32>) {
         if self.is_aborted_now(code, why) {
-            // Told before the first rank here ends, which would be told as a failure of its own.
+            // Send the abort before any local rank exits, or the other nodes would see that exit as
+            // the cause.
             let cut = remote_ranks::cut(why, MAX_WHY).to_owned();
             self.tell_all(&MpiTold::Abort(code, cut));
             self.end_all(why, but);
         }
     }
 
-    /// Another node ends the job.
+    /// Handles an abort that another node has initiated.
     pub(super) fn aborted(self: &Arc<Self>, code: i32, why: &str) {
         if self.is_aborted_now(code, why) {
             self.end_all(why, None);
         }
     }
 
-    /// Notes that the job is aborted; whether that is news.
+    /// Returns `false` if the job was already aborted.
     fn is_aborted_now(&self, code: i32, why: &str) -> bool {
         let mut fate = self.fate.lock();
         if fate.aborted.is_some() {
@@ -265,7 +275,7 @@ impl RankWorld {
         true
     }
 
-    /// Ends the ranks here, and all that they wait for.
+    /// Terminates the local ranks except `initiator`, and fails all pending requests.
     fn end_all(&self, why: &str, but: Option<u32>) {
         for (rank, place) in self.places_here() {
             if Some(rank) != but
@@ -279,7 +289,8 @@ impl RankWorld {
         (0..self.size()).for_each(|rank| self.meetings.rank_failed(rank, c::MPI_ERR_PROC_ABORTED));
     }
 
-    /// A communicator is of no use any more; whether that is news. `None` when there are too many.
+    /// Revokes a communicator on this node. Returns `Some(false)` if it was already revoked, and
+    /// `None` at the limit.
     pub(super) fn revoked(self: &Arc<Self>, context: u64) -> Option<bool> {
         {
             let mut fate = self.fate.lock();
@@ -297,6 +308,7 @@ impl RankWorld {
         Some(true)
     }
 
+    /// Fails all pending sends and receives in the contexts that `is_affected` selects.
     fn sweep(&self, over: impl Fn(u64) -> bool, class: i32) {
         for (_, place) in self.places_here() {
             let mut inbox = place.inbox.lock();
@@ -311,17 +323,15 @@ impl RankWorld {
         }
     }
 
-    /// Which ranks failed.
     pub(super) fn failed(&self) -> Vec<u32> {
         self.fate.lock().failed().collect()
     }
 
-    /// Whether a communicator was revoked.
     pub(super) fn is_revoked(&self, context: u64) -> bool {
         self.fate.lock().revoked.contains(&(context & !1))
     }
 
-    /// Which ranks a communicator has: failures of other ranks do not affect it.
+    /// Records the members of a communicator, so that failures of other ranks do not affect it.
     pub(super) fn has_members(&self, context: u64, members: &[u32]) {
         let mut fate = self.fate.lock();
         let room = fate.members.len() < MOST_CONTEXTS;
@@ -332,7 +342,7 @@ impl RankWorld {
         }
     }
 
-    /// A rank has freed a communicator: when all have, its ranks are forgotten.
+    /// Forgets the members of a communicator once all local ranks have freed it.
     pub(super) fn forgets_members(&self, context: u64) {
         let mut fate = self.fate.lock();
         if let Some((_, uses)) = fate.members.get_mut(&(context & !1)) {
@@ -343,7 +353,7 @@ impl RankWorld {
         }
     }
 
-    /// A rank knows of the failures that there were; returns those in the communicator.
+    /// Acknowledges the failures in a communicator for one rank, and returns the failed ranks.
     pub(super) fn acknowledge(&self, rank: u32, context: u64) -> Vec<u32> {
         let inbox = self.here(rank).map(|place| place.inbox.lock());
         let mut fate = self.fate.lock();

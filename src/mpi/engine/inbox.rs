@@ -1,9 +1,9 @@
-//! The posted receives of a rank, and the messages that arrived before their receive. Pure: it only
-//! decides which receive takes which message.
+//! Message matching for one rank: the posted-receive queue and the unexpected-message queue. This
+//! module only decides what matches, and copies nothing.
 //!
-//! Messages of one sender with one tag are taken in the order they came in; a receive with wild
-//! cards takes the first of all that it matches; of several receives that match, the one posted
-//! first takes the message.
+//! As MPI requires, a receive matches the earliest suitable message, and a message matches the
+//! earliest suitable receive. Each is enqueued only if it finds no match, so no entry of one queue
+//! ever matches an entry of the other.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,56 +13,49 @@ use bytes::Bytes;
 use super::match_queue::MatchQueue;
 use super::{Envelope, MatchPattern, MemorySpan, ProbeResult, RankRequest, SendTarget};
 
-/// Most receives that a rank may have posted, and most messages that may wait for it: beyond this a
-/// call fails with `MPI_ERR_NO_MEM`.
+/// The limit on each queue. Beyond it, an operation fails with `MPI_ERR_NO_MEM`.
 pub const MOST_QUEUED: usize = 1 << 17;
-/// Most bytes of short messages of ranks of its own node that are kept for a rank: past this a
-/// message stays with its sender, as a long one does.
+/// The limit on eager payloads from local ranks in one inbox. Beyond it, sends use the rendezvous
+/// protocol.
 pub const MOST_KEPT: u64 = 8 << 20;
-/// What a kept message counts beside its bytes.
+/// The bytes that a buffered message is charged in addition to its payload.
 pub const OVERHEAD: u64 = 128;
 
-/// A receive that waits for its message.
+/// A receive that is waiting for a message.
 #[derive(Debug)]
 pub struct PostedReceive {
-    /// What it takes.
     pub pattern: MatchPattern,
-    /// Where it puts that.
     pub target: SendTarget,
-    /// Completed with it.
     pub request: Arc<RankRequest>,
 }
 
-/// Where a message's bytes are.
+/// Where the payload of a message is.
 #[derive(Debug)]
 pub enum MessageBody {
-    /// In the memory of its sender, on this node.
+    /// In the memory of a local sender.
     Guest(MemorySpan),
-    /// With the host.
+    /// In host memory.
     Host(Bytes),
-    /// With its sender, on another node: so many bytes, under this number.
+    /// On the sender's node: its size in bytes, and the id of the send.
     Away(u64, u64),
 }
 
-/// A message that waits for its receive.
+/// A message that has arrived and has not been received yet.
 #[derive(Debug)]
 pub struct UnexpectedMessage {
-    /// Who sent it, and how.
     pub envelope: Envelope,
-    /// Its sender, by the rank in the world.
+    /// The sender's world rank.
     pub from: u32,
-    /// Its bytes.
     pub body: MessageBody,
-    /// Completed when they are copied; the sender waits for it.
+    /// The request of a local sender that waits until the payload is copied.
     pub request: Option<Arc<RankRequest>>,
-    /// What the sender's node is told when it is taken: the credit that it gets back.
+    /// The flow-control credit that is returned to a remote sender when the message is received.
     pub credit: u64,
-    /// The number under which the sender on another node waits for that; 0 if it does not.
+    /// The id under which a remote sender waits for a response, or 0 if it does not wait.
     pub number: u64,
 }
 
 impl UnexpectedMessage {
-    /// How many bytes it has.
     pub fn bytes(&self) -> u64 {
         match &self.body {
             MessageBody::Guest(span) => span.bytes(),
@@ -71,7 +64,8 @@ impl UnexpectedMessage {
         }
     }
 
-    /// What it counts against [`MOST_KEPT`].
+    /// Returns the bytes that count against [`MAX_LOCAL_EAGER_BYTES`]. A remote payload counts
+    /// against its sender's credit instead.
     fn kept(&self) -> u64 {
         match &self.body {
             MessageBody::Host(bytes) if self.credit == 0 => bytes.len() as u64 + OVERHEAD,
@@ -83,22 +77,28 @@ impl UnexpectedMessage {
 type ExactQueues = (u64, u32, i32);
 type WildcardQueue = (u64, Option<u32>, Option<i32>);
 
-/// A rank's posted receives, and the messages that no receive has taken yet.
+/// The two matching queues of a rank.
 #[derive(Debug, Default)]
 pub struct RankInbox {
     posted: MatchQueue<WildcardQueue, PostedReceive>,
-    /// Of those, the ones with a wild card.
+    /// The number of posted receives with a wildcard.
     wild: usize,
     unexpected: MatchQueue<ExactQueues, UnexpectedMessage>,
-    /// Where those are that a sender on another node waits for, by its rank and number.
+    /// The slots of the messages whose remote senders wait, by sender and send id.
     awaited: HashMap<(u32, u64), u32>,
     kept: u64,
+    /// The sequence number of the latest entry of either queue.
     order: u64,
 }
 
 impl RankInbox {
-    /// Takes out the receive that a message goes to.
+    /// Removes and returns the earliest posted receive that matches a message.
     pub fn match_posted(&mut self, envelope: &Envelope) -> Option<PostedReceive> {
+        let slot = self.find_posted_slot(envelope)?;
+        self.remove_posted(slot)
+    }
+
+    fn find_posted_slot(&self, envelope: &Envelope) -> Option<u32> {
         let Envelope { context, source, tag } = *envelope;
         let mut first = self.posted.first(&(context, Some(source), Some(tag)));
         if self.wild > 0 {
@@ -108,13 +108,13 @@ impl RankInbox {
                 first = [first, self.posted.first(&key)].into_iter().flatten().min();
             }
         }
-        let (_, slot) = first?;
-        self.remove_posted(slot)
+        first.map(|(_, slot)| slot)
     }
 
-    /// Keeps a receive until its message comes; returns its slot. It is returned when there are too
-    /// many.
+    /// Enqueues a receive that matches no message, and returns its slot. Gives the receive back if
+    /// the queue is full.
     pub fn post(&mut self, posted: PostedReceive) -> Result<u32, PostedReceive> {
+        debug_assert!(self.find_slot(&posted.pattern).is_none(), "a queued message matches");
         if self.posted.len() >= MOST_QUEUED {
             return Err(posted);
         }
@@ -124,7 +124,7 @@ impl RankInbox {
         Ok(self.posted.push((context, source, tag), self.order, posted))
     }
 
-    /// The message that a pattern takes: its slot.
+    /// Returns the slot of the earliest message that matches.
     fn find_slot(&self, pattern: &MatchPattern) -> Option<u32> {
         let MatchPattern { context, source, tag, .. } = *pattern;
         if let (Some(source), Some(tag)) = (source, tag) {
@@ -135,40 +135,39 @@ impl RankInbox {
         })
     }
 
-    /// The first message that a pattern takes.
+    /// Describes the earliest message that matches.
     pub fn find(&self, pattern: &MatchPattern) -> Option<ProbeResult> {
         let found = self.unexpected.get(self.find_slot(pattern)?)?;
         Some(ProbeResult { envelope: found.envelope, bytes: found.bytes() })
     }
 
-    /// Takes it out.
+    /// Removes and returns the earliest message that matches.
     pub fn take(&mut self, pattern: &MatchPattern) -> Option<UnexpectedMessage> {
         let slot = self.find_slot(pattern)?;
         self.remove_unexpected(slot)
     }
 
-    /// Whether no receive waits.
     pub fn posted_none(&self) -> bool {
         self.posted.len() == 0
     }
 
-    /// Whether no message waits, either.
+    /// Whether both queues are empty.
     pub fn is_empty(&self) -> bool {
         self.posted_none() && self.unexpected.len() == 0
     }
 
-    /// Whether another message may wait.
+    /// Whether the unexpected-message queue can take another message.
     pub fn has_room(&self) -> bool {
         self.unexpected.len() < MOST_QUEUED
     }
 
-    /// Whether the host may keep so many bytes more.
+    /// Whether a local eager payload of this size fits within the limit.
     pub fn may_keep(&self, bytes: u64) -> bool {
         self.kept.saturating_add(bytes + OVERHEAD) <= MOST_KEPT
     }
 
-    /// Keeps a message until it is asked for; returns its slot. It is returned when there are too
-    /// many; what a credit was taken for always has room.
+    /// Enqueues a message that matches no receive, and returns its slot. Gives the message back if
+    /// the queue is full, unless it was sent on credit.
     pub fn keep(&mut self, message: UnexpectedMessage) -> Result<u32, UnexpectedMessage> {
         if message.credit == 0 && !self.has_room() {
             return Err(message);
@@ -176,8 +175,12 @@ impl RankInbox {
         Ok(self.keep_anyway(message))
     }
 
-    /// The same for a message that was admitted before.
+    /// Enqueues a message that has already been admitted, regardless of the limit.
     pub fn keep_anyway(&mut self, message: UnexpectedMessage) -> u32 {
+        debug_assert!(
+            self.find_posted_slot(&message.envelope).is_none(),
+            "a posted receive matches"
+        );
         let Envelope { context, source, tag } = message.envelope;
         self.kept += message.kept();
         self.order += 1;
@@ -189,13 +192,13 @@ impl RankInbox {
         slot
     }
 
-    /// Withdraws a posted receive.
+    /// Removes a posted receive, if the slot still holds this request.
     pub fn withdraw(&mut self, slot: u32, request: &Arc<RankRequest>) -> Option<PostedReceive> {
         let same = |posted: &PostedReceive| Arc::ptr_eq(&posted.request, request);
         self.posted.get(slot).is_some_and(same).then(|| self.remove_posted(slot))?
     }
 
-    /// Withdraws a message whose sender waits for it.
+    /// Removes the message of a local sender, if the slot still holds this request.
     pub fn withdraw_sent(
         &mut self,
         slot: u32,
@@ -207,14 +210,15 @@ impl RankInbox {
         self.unexpected.get(slot).is_some_and(its).then(|| self.remove_unexpected(slot))?
     }
 
-    /// Withdraws a message of a sender on another node, by its number.
+    /// Removes the message of a remote sender.
     pub fn withdraw_away(&mut self, from: u32, number: u64) -> Option<UnexpectedMessage> {
         let slot = *self.awaited.get(&(from, number))?;
         self.remove_unexpected(slot)
     }
 
-    /// The bytes of a message that waits without them, and the credit that they cost; false if it
-    /// does not wait, or has them.
+    /// Attaches a payload that arrived after its envelope, and the credit that it cost. Returns
+    /// `false` if the message is no longer queued, already has its payload, or has a different
+    /// size.
     pub fn fill(&mut self, from: u32, number: u64, bytes: Bytes, credit: u64) -> bool {
         let slot = self.awaited.get(&(from, number));
         let Some(message) = slot.and_then(|slot| self.unexpected.get_mut(*slot)) else {
@@ -229,19 +233,18 @@ impl RankInbox {
         }
     }
 
-    /// The receives that wait.
     pub fn posted(&self) -> impl Iterator<Item = &PostedReceive> {
         self.posted.values()
     }
 
-    /// Takes out the receives that `wanted` wants.
+    /// Removes the receives that satisfy a predicate.
     pub fn drain_posted(&mut self, wanted: impl Fn(&PostedReceive) -> bool) -> Vec<PostedReceive> {
         let drained = self.posted.drain_where(wanted);
         self.wild -= drained.iter().filter(|posted| is_wild(posted)).count();
         drained
     }
 
-    /// Takes out the messages that `wanted` wants.
+    /// Removes the messages that satisfy a predicate.
     pub fn drain_unexpected(
         &mut self,
         wanted: impl Fn(&UnexpectedMessage) -> bool,
@@ -254,12 +257,14 @@ impl RankInbox {
     fn remove_posted(&mut self, slot: u32) -> Option<PostedReceive> {
         let posted = self.posted.remove(slot)?;
         self.wild -= usize::from(is_wild(&posted));
+        debug_assert!(self.wild <= self.posted.len(), "the wildcard count is out of sync");
         Some(posted)
     }
 
     fn remove_unexpected(&mut self, slot: u32) -> Option<UnexpectedMessage> {
         let message = self.unexpected.remove(slot)?;
         self.gone(&message);
+        debug_assert!(self.unexpected.len() > 0 || self.kept == 0, "eager bytes were leaked");
         Some(message)
     }
 

@@ -1,4 +1,4 @@
-//! Matching against a model: two plain lists.
+//! Compares matching with a model that uses two plain lists.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use rand::{Rng, SeedableRng};
 
 use super::*;
 
-/// What a message or receive is, in the model.
+/// The model, in which each message and receive is identified by a number.
 #[derive(Default)]
 struct InboxModel {
     posted: Vec<(MatchPattern, u64)>,
@@ -52,7 +52,7 @@ fn posted(pattern: MatchPattern, number: u64) -> PostedReceive {
 fn number_of(posted: &PostedReceive) -> u64 {
     match posted.target {
         SendTarget::Host(number) => number,
-        SendTarget::Guest(_) => panic!("the tests post none"),
+        SendTarget::Guest(_) => panic!("these tests post only host targets"),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Handles the messages of other nodes about a world. All of them are checked first.
+//! Validates and handles the messages that other nodes send about a world.
 
 use std::sync::Arc;
 
@@ -13,13 +13,13 @@ use crate::net::{BulkStream, Peer};
 use crate::wire::MalformedMessage;
 use crate::wire::mpi::{MAX_EAGER, MAX_WHY, MessageMark, MpiPull, MpiTold, RankRoute};
 
-/// What no honest peer sends.
+/// Returns the error for a message that a correct peer never sends.
 pub fn wrong(why: &str) -> MalformedMessage {
     MalformedMessage { what: "MPI message", why: why.to_owned() }
 }
 
 impl RankWorld {
-    /// A message of another node.
+    /// Handles a message from another node. Messages on a replaced connection are ignored.
     pub(super) fn told(
         self: &Arc<Self>,
         peer: Peer,
@@ -28,13 +28,13 @@ impl RankWorld {
     ) -> Result<(), MalformedMessage> {
         let Some(remote) = &self.remote else { return Ok(()) };
         if !self.other_nodes_have(peer) {
-            return Err(wrong("of a job in which the node has no rank"));
+            return Err(wrong("the sending node has no rank in the job"));
         }
         if !remote.knows(peer.node, peer.link) {
             return Ok(());
         }
         if !body.is_empty() && !matches!(what, MpiTold::Eager(..) | MpiTold::Fill(..)) {
-            return Err(wrong("bytes beside a message that has none"));
+            return Err(wrong("unexpected payload in a control message"));
         }
         match what {
             MpiTold::Eager(route, mark, number) => {
@@ -62,15 +62,15 @@ impl RankWorld {
             MpiTold::Fill(route, number) => self.filled(peer, route, number, body),
             MpiTold::Ended(rank, finalized) => {
                 if self.nodes.get(rank as usize) != Some(&peer.node) {
-                    return Err(wrong("the end of a rank of another node"));
+                    return Err(wrong("the exited rank is not on the sending node"));
                 }
-                let why = format!("rank {rank} of the MPI job ended without MPI_Finalize");
+                let why = format!("rank {rank} of the MPI job exited without MPI_Finalize");
                 self.ended(rank, finalized, &why);
                 Ok(())
             }
             MpiTold::Abort(code, why) => {
                 if why.len() > MAX_WHY {
-                    return Err(wrong("a reason that is too long"));
+                    return Err(wrong("the abort reason is too long"));
                 }
                 self.aborted(code, &why);
                 Ok(())
@@ -81,7 +81,9 @@ impl RankWorld {
             }
             MpiTold::Parted(rank, context, tag, class) => {
                 if self.nodes.get(rank as usize) != Some(&peer.node) {
-                    return Err(wrong("of a rank of another node"));
+                    return Err(wrong(
+                        "the rank that abandoned the collective is not on the sending node",
+                    ));
                 }
                 self.left_collective(rank, context, tag, class);
                 Ok(())
@@ -97,14 +99,14 @@ impl RankWorld {
         peer.node != self.me && self.nodes.contains(&peer.node)
     }
 
-    /// Whether a peer may say this: from a rank of its own, to one that is here.
+    /// Checks that a route leads from a rank on the peer to a rank on this node.
     fn check(&self, peer: Peer, route: RankRoute) -> Result<(), MalformedMessage> {
         if self.nodes.get(route.from as usize) != Some(&peer.node) {
-            return Err(wrong("from a rank that is not on the node that sent it"));
+            return Err(wrong("the source rank is not on the sending node"));
         }
         match self.here(route.to) {
             Some(_) => Ok(()),
-            None => Err(wrong("to a rank that is not on this node")),
+            None => Err(wrong("the destination rank is not on this node")),
         }
     }
 
@@ -119,20 +121,20 @@ impl RankWorld {
     ) -> Result<(), MalformedMessage> {
         self.check(peer, route)?;
         if body.len() > MAX_EAGER {
-            return Err(wrong("a short message that is long"));
+            return Err(wrong("the payload exceeds the eager limit"));
         }
         let cost = body.len() as u64 + OVERHEAD;
         if let Some(remote) = &self.remote
             && !remote.books.lock().hold(route.to, route.from, cost, credit(self.size()))
         {
-            return Err(wrong("more short messages than it had credit for"));
+            return Err(wrong("the sender exceeded its flow-control credit"));
         }
         self.take_in(route, mark, MessageBody::Host(body), cost, number);
         Ok(())
     }
 
-    /// The bytes of a message that came without them. A receive may have taken it meanwhile, and
-    /// asked for them: the sender has them still.
+    /// Accepts the payload of a buffered send, whose envelope arrived earlier. If a receive has
+    /// matched that envelope meanwhile, this copy is dropped, and the receive fetches its own.
     fn filled(
         self: &Arc<Self>,
         peer: Peer,
@@ -142,14 +144,14 @@ impl RankWorld {
     ) -> Result<(), MalformedMessage> {
         self.check(peer, route)?;
         if body.len() > MAX_EAGER {
-            return Err(wrong("a short message that is long"));
+            return Err(wrong("the payload exceeds the eager limit"));
         }
         let (Some(remote), Some(place)) = (&self.remote, self.here(route.to)) else {
             return Ok(());
         };
         let cost = body.len() as u64 + OVERHEAD;
         if !remote.books.lock().hold(route.to, route.from, cost, credit(self.size())) {
-            return Err(wrong("more short messages than it had credit for"));
+            return Err(wrong("the sender exceeded its flow-control credit"));
         }
         if !place.inbox.lock().fill(route.from, number, body, cost) {
             self.give_back(route.to, route.from, cost);
@@ -168,12 +170,13 @@ impl RankWorld {
     ) -> Result<(), MalformedMessage> {
         self.check(peer, route)?;
         if number == 0 {
-            return Err(wrong("a message that cannot be asked for"));
+            return Err(wrong("the rendezvous has no send id"));
         }
         self.take_in(route, mark, MessageBody::Away(bytes, number), 0, number);
         Ok(())
     }
 
+    /// Matches or enqueues a message from another node, and rejects it if the inbox is full.
     fn take_in(
         self: &Arc<Self>,
         route: RankRoute,
@@ -189,7 +192,7 @@ impl RankWorld {
             UnexpectedMessage { envelope, from: route.from, body, request: None, credit, number };
         let inbox = place.inbox.lock();
         if self.no_arrival(route.to, context) {
-            // Its sender hears, or has heard, why.
+            // The sender's node learns of the same exit, revocation or abort, and fails the send.
             return;
         }
         if self.is_idle(route.to, &envelope) {
@@ -204,7 +207,7 @@ impl RankWorld {
         }
     }
 
-    /// A message of a rank here met its end there.
+    /// Completes a local rank's send with the outcome that the receiver's node has reported.
     fn answered(
         self: &Arc<Self>,
         peer: Peer,
@@ -223,6 +226,7 @@ impl RankWorld {
         Ok(())
     }
 
+    /// Cancels a message at its sender's request, unless it has already matched.
     fn withdrawn(
         self: &Arc<Self>,
         peer: Peer,
@@ -235,7 +239,7 @@ impl RankWorld {
         if let Some(message) = withdrawn {
             let back = RankRoute { from: route.to, to: route.from };
             self.tell(peer.node, MpiTold::Cancelled(back, number), Bytes::new());
-            // Only its credit.
+            // Return the credit without acknowledging the message.
             self.taken(route.to, &UnexpectedMessage { number: 0, ..message });
         }
         Ok(())
@@ -251,13 +255,12 @@ impl RankWorld {
         self.check(peer, ask.route)?;
         let Some(remote) = &self.remote else { return Ok(()) };
         let taken = remote.books.lock().take(ask.number, ask.route.to, ask.route.from);
-        // One that is not there any more was failed or withdrawn meanwhile: the stream is dropped,
-        // which the receiver sees.
+        // The send has failed or been cancelled meanwhile. The receiver sees the stream close.
         let Some(sending) = taken else { return Ok(()) };
         let bytes = sending.payload.as_ref().map_or(0, super::SendPayload::bytes);
         if ask.most > bytes {
             sending.request.fail(c::MPI_ERR_OTHER);
-            return Err(wrong("asks for more bytes than the message has"));
+            return Err(wrong("the requested length exceeds the size of the message"));
         }
         self.push(ask, sending, stream);
         Ok(())

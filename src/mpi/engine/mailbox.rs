@@ -1,10 +1,11 @@
-//! A rank's inbox with [rings](MessageRing) in front of it, into which others write short messages
-//! without taking the inbox's lock.
+//! A rank's inbox with [rings](MessageRing) in front of it, into which local senders write short
+//! messages without locking the inbox.
 //!
-//! Whoever locks the inbox moves the messages of the rings into it first, so they stay in their
-//! order. The rings are *open* while their rank will look at them by itself: when no receive is
-//! posted, or while the rank spins. A sender writes and then sees whether they are still open; who
-//! shuts them looks into them afterwards. So one of the two moves the message.
+//! Locking the inbox first drains the rings into it, which keeps messages in order. The rings are
+//! *open* only while their rank is certain to check them: when it has no posted receive, or while
+//! it busy-polls. No message is stranded when they close: a sender rechecks the flag after writing,
+//! and the closing thread drains the rings after setting it, each behind a fence. At least one of
+//! the two therefore moves the message.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::OnceLock;
@@ -18,48 +19,47 @@ use super::MatchPattern;
 use super::inbox::{MessageBody, RankInbox, UnexpectedMessage};
 use super::message_ring::{CELLS, MOST, MessageRing, OwnLines, ShortMessage};
 
-/// Rings of a rank; its senders share them by their numbers. Each lock looks at all.
+/// The number of rings per rank, which senders share by world rank. Every lock of the inbox checks
+/// all of them.
 const RINGS: usize = 4;
 
-/// An inbox and its rings.
 #[derive(Debug, Default)]
 pub struct RankMailbox {
     inbox: Mutex<RankInbox>,
-    /// Whether its rank spins.
     spins: AtomicBool,
-    /// Whether receives or messages are in the inbox.
+    /// Whether the inbox has any receive or message.
     occupied: AtomicBool,
-    /// How often the inbox was locked.
+    /// How many times the inbox has been unlocked.
     visits: AtomicU64,
-    /// Who probes, and is to be told of messages.
+    /// The number of blocked probes, which need to be woken for each message.
     pub probing: AtomicUsize,
-    /// Tells them.
+    /// Wakes the blocked probes.
     pub arrived: Notify,
     front: OwnLines<MailboxFront>,
 }
 
-/// What senders read, and what seldom changes.
+/// The fields that senders read. They rarely change, and have their own cache lines.
 #[derive(Debug, Default)]
 struct MailboxFront {
     shut: AtomicBool,
     rings: [OnceLock<Box<MessageRing>>; RINGS],
 }
 
-/// The inbox, locked.
+/// The lock guard of an inbox. Dropping it opens or closes the rings.
 pub struct LockedInbox<'a> {
     mailbox: &'a RankMailbox,
     inbox: MutexGuard<'a, RankInbox>,
 }
 
 impl RankMailbox {
-    /// Locks the inbox.
+    /// Locks the inbox and drains the rings into it.
     pub fn lock(&self) -> LockedInbox<'_> {
         let mut locked = LockedInbox { mailbox: self, inbox: self.inbox.lock() };
         locked.empty_rings();
         locked
     }
 
-    /// Writes a message into a ring, if that is possible now.
+    /// Writes a message into a ring. Returns `false` if the ring is closed or full.
     pub fn put(&self, message: &ShortMessage) -> bool {
         let MailboxFront { shut, rings } = &self.front.0;
         let ring = &rings[message.from as usize % RINGS];
@@ -73,42 +73,43 @@ impl RankMailbox {
         true
     }
 
-    /// Takes a message straight from its ring, if it fits and nothing can be before it or before its receive.
+    /// Takes a matching message directly from a ring. This requires an empty inbox, so that it
+    /// overtakes neither a message nor a receive.
     pub fn take_direct(&self, pattern: &MatchPattern, room: usize) -> Option<ShortMessage> {
         let inbox = self.inbox.lock();
         let mut rings = self.rings().filter(|_| inbox.is_empty());
         rings.find_map(|ring| ring.take_if(|envelope, len| len <= room && pattern.takes(envelope)))
     }
 
-    /// Whether no message is there, and no receive.
+    /// Whether there is no message and no posted receive.
     pub fn is_empty(&self) -> bool {
         !self.occupied.load(Ordering::Relaxed) && !self.rings().any(MessageRing::has_message)
     }
 
-    /// A number that changes when something may have happened to the inbox.
+    /// Returns a counter that changes whenever the inbox may have changed.
     pub fn visits(&self) -> u64 {
         self.visits.load(Ordering::Relaxed)
     }
 
-    /// The rank will spin from the next time on that the inbox is locked.
+    /// Marks the rank as busy-polling. The rings open when the inbox is next unlocked.
     pub fn will_spin(&self) {
         self.spins.store(true, Ordering::Relaxed);
     }
 
-    /// The rank begins to spin, or ends.
+    /// Marks whether the rank is busy-polling, and opens or closes the rings at once.
     pub fn set_spinning(&self, spins: bool) {
         self.spins.store(spins, Ordering::Relaxed);
         drop(self.lock());
     }
 
-    /// Moves the messages of the rings to the inbox.
+    /// Moves any messages from the rings to the inbox.
     pub fn look(&self) {
         if self.rings().any(MessageRing::has_message) {
             drop(self.lock());
         }
     }
 
-    /// Tells who probes that something may be different.
+    /// Wakes the blocked probes, so that they check again.
     pub fn stir(&self) {
         if self.probing.load(Ordering::Acquire) > 0 {
             self.arrived.notify_waiters();
@@ -123,7 +124,7 @@ impl RankMailbox {
 impl LockedInbox<'_> {
     fn empty_rings(&mut self) {
         for ring in self.mailbox.rings() {
-            // Not more than it holds: a sender may fill it as fast as it is emptied.
+            // Take at most one ring's worth, because a sender may refill it as fast as it drains.
             for short in (0..CELLS).map_while(|_| ring.take_if(|_, _| true)) {
                 let ShortMessage { envelope, from, .. } = short;
                 let body = MessageBody::Host(Bytes::copy_from_slice(short.bytes()));
@@ -132,7 +133,7 @@ impl LockedInbox<'_> {
                 match self.inbox.match_posted(&envelope) {
                     Some(posted) => drop(super::world::complete(&posted, &message)),
                     None => {
-                        // The rings are shut when the inbox is full.
+                        // The rings close when the inbox is full, which bounds the overshoot.
                         self.inbox.keep_anyway(message);
                         self.mailbox.stir();
                     }
@@ -273,7 +274,7 @@ mod tests {
     fn nothing_is_laid_down_for_a_receive_unless_its_rank_spins() {
         let mailbox = RankMailbox::default();
         let request = post(&mailbox);
-        assert!(!put(&mailbox, 1), "nobody would see it");
+        assert!(!put(&mailbox, 1), "no rank would check the ring");
         mailbox.set_spinning(true);
         assert!(put(&mailbox, 1) && !request.is_done());
         mailbox.look();
@@ -281,7 +282,7 @@ mod tests {
         let request = post(&mailbox);
         assert!(put(&mailbox, 2));
         mailbox.set_spinning(false);
-        assert!(request.is_done(), "what came before the last look is not left");
+        assert!(request.is_done(), "a message was left in the ring when polling stopped");
         post(&mailbox);
         assert!(!put(&mailbox, 3));
     }

@@ -1,15 +1,16 @@
-//! Queues by key in one slab: the first of a key, and any element by its slot, at once. No queue
-//! costs memory of its own.
+//! FIFO queues by key, stored as doubly linked lists in one slab. Access to the head of a queue and
+//! removal by slot take constant time, and no queue needs an allocation of its own.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
 
-/// No slot.
+/// The null link.
 const NONE: u32 = u32::MAX;
-/// Slots that stay when all are free.
+/// A slab with more slots than this is released when it becomes empty.
 const KEEP: usize = 256;
 
-/// A hash of few numbers. The ranks of one job choose the keys, and hurt only themselves.
+/// A fast hash for a few integers. It need not resist collisions, because the ranks that choose the
+/// keys can slow down only their own job.
 #[derive(Debug, Default)]
 struct KeyHasher(u64);
 
@@ -50,10 +51,10 @@ struct QueueEnds {
 struct QueueSlot<K, V> {
     before: u32,
     after: u32,
+    /// The key, the sequence number and the value, or `None` if the slot is free.
     held: Option<(K, u64, V)>,
 }
 
-/// Queues of values by key.
 #[derive(Debug)]
 pub struct MatchQueue<K, V> {
     ends: HashMap<K, QueueEnds, BuildHasherDefault<KeyHasher>>,
@@ -68,46 +69,48 @@ impl<K, V> Default for MatchQueue<K, V> {
 }
 
 impl<K: Copy + Eq + Hash, V> MatchQueue<K, V> {
-    /// Elements in all queues.
+    /// Returns the number of elements in all queues.
     pub fn len(&self) -> usize {
         self.slots.len() - self.free.len()
     }
 
-    /// Appends to the queue of a key; returns the slot. `order` is larger than all before.
+    /// Appends a value to a key's queue and returns its slot. `sequence` must exceed all earlier
+    /// ones.
     pub fn push(&mut self, key: K, order: u64, value: V) -> u32 {
         let slot = QueueSlot { before: NONE, after: NONE, held: Some((key, order, value)) };
         let at = match self.free.pop() {
             Some(at) => {
-                if let Some(place) = self.slots.get_mut(at as usize) {
-                    *place = slot;
-                }
+                let vacant = &mut self.slots[at as usize];
+                debug_assert!(vacant.held.is_none(), "a free slot must be empty");
+                *vacant = slot;
                 at
             }
             None => {
                 self.slots.push(slot);
-                // The queues are bounded far below this.
-                u32::try_from(self.slots.len() - 1).unwrap_or(NONE)
+                u32::try_from(self.slots.len() - 1).expect("the inbox bounds its queues")
             }
         };
         let ends = self.ends.entry(key).or_insert(QueueEnds { first: at, last: NONE });
         let before = std::mem::replace(&mut ends.last, at);
-        if let Some(slot) = self.slots.get_mut(at as usize) {
-            slot.before = before;
-        }
+        self.slots[at as usize].before = before;
         if let Some(slot) = self.slots.get_mut(before as usize) {
+            debug_assert!(
+                slot.held.as_ref().is_some_and(|(_, last, _)| *last < order),
+                "the tail of a queue must be an earlier element"
+            );
             slot.after = at;
         }
         at
     }
 
-    /// The first of a key: its order and slot.
+    /// Returns the sequence number and the slot of the head of a key's queue.
     pub fn first(&self, key: &K) -> Option<(u64, u32)> {
         let at = self.ends.get(key)?.first;
         let (_, order, _) = self.slots.get(at as usize)?.held.as_ref()?;
         Some((*order, at))
     }
 
-    /// The first of all keys that `takes` takes: its slot.
+    /// Returns the slot of the earliest element among the keys that satisfy a predicate.
     pub fn first_where(&self, takes: impl Fn(&K) -> bool) -> Option<u32> {
         let firsts = self.ends.iter().filter(|(key, _)| takes(key)).map(|(_, ends)| ends.first);
         firsts.min_by_key(|at| {
@@ -116,17 +119,14 @@ impl<K: Copy + Eq + Hash, V> MatchQueue<K, V> {
         })
     }
 
-    /// What a slot holds.
     pub fn get(&self, at: u32) -> Option<&V> {
         self.slots.get(at as usize)?.held.as_ref().map(|(_, _, value)| value)
     }
 
-    /// The same, to change it.
     pub fn get_mut(&mut self, at: u32) -> Option<&mut V> {
         self.slots.get_mut(at as usize)?.held.as_mut().map(|(_, _, value)| value)
     }
 
-    /// Takes it out.
     pub fn remove(&mut self, at: u32) -> Option<V> {
         let slot = self.slots.get_mut(at as usize)?;
         let (before, after) = (slot.before, slot.after);
@@ -148,18 +148,19 @@ impl<K: Copy + Eq + Hash, V> MatchQueue<K, V> {
             }
         }
         self.free.push(at);
+        debug_assert_eq!(self.len() == 0, self.ends.is_empty(), "an empty queue was not removed");
         if self.len() == 0 && self.slots.len() > KEEP {
             *self = Self::default();
         }
         Some(value)
     }
 
-    /// All elements.
+    /// Iterates over all elements, in no particular order.
     pub fn values(&self) -> impl Iterator<Item = &V> {
         self.slots.iter().filter_map(|slot| slot.held.as_ref()).map(|(_, _, value)| value)
     }
 
-    /// Takes out all that `wanted` wants, in their order.
+    /// Removes the elements that satisfy a predicate, and returns them in sequence order.
     pub fn drain_where(&mut self, wanted: impl Fn(&V) -> bool) -> Vec<V> {
         let held = self.slots.iter().zip(0u32..).filter_map(|(slot, at)| {
             let (_, order, value) = slot.held.as_ref()?;

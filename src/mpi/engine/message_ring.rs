@@ -1,6 +1,8 @@
-//! A ring of short messages to a rank. A message takes one cache line from the sender's core to the
-//! receiver's, where the inbox takes a dozen: only senders write cells, and they look at how far the
-//! receiver has come once a round.
+//! A ring buffer of short messages to one rank.
+//!
+//! A message in a ring moves as little as one cache line from the sender's core to the receiver's,
+//! compared with about a dozen through the inbox. Only senders write to the cells, and they read
+//! the receiver's position once per lap.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,19 +11,21 @@ use parking_lot::Mutex;
 use super::{Envelope, RequestStatus};
 use crate::mpi::constants as c;
 
-/// Most bytes of such a message.
+/// The largest payload of a short message, in bytes.
 pub const MOST: usize = 8 * WORDS;
-/// The first four words share a cache line with the cell's head.
+/// The payload of a cell, in 64-bit words. The first four share a cache line with its header.
 const WORDS: usize = 12;
-/// Messages that a ring holds.
+/// The capacity of a ring, in messages.
 pub const CELLS: usize = 16;
 
-/// Keeps what one core writes off the cache lines of others, which are fetched in pairs.
+/// Aligns a value to two cache lines, which the hardware fetches together, to prevent false
+/// sharing.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 pub struct OwnLines<T>(pub T);
 
-/// The ring. Any thread may put; one at a time may take.
+/// A ring with many producers. Only one thread at a time may consume, which the inbox's lock
+/// ensures.
 #[derive(Debug, Default)]
 pub struct MessageRing {
     cells: [OwnLines<RingCell>; CELLS],
@@ -29,7 +33,7 @@ pub struct MessageRing {
     taken: OwnLines<AtomicU64>,
 }
 
-/// What senders know.
+/// The senders' count of written messages, and their cached copy of the receiver's count.
 #[derive(Debug, Default)]
 struct RingCounts {
     put: u64,
@@ -39,12 +43,12 @@ struct RingCounts {
 #[derive(Debug, Default)]
 #[repr(C)]
 struct RingCell {
-    /// Of its message, from 1 on; written last.
+    /// The sequence number of the message, starting at 1. Written last, to publish the cell.
     number: AtomicU64,
     context: AtomicU64,
-    /// The sender, by its ranks in the communicator and in the world.
+    /// The sender's communicator rank and world rank.
     sender: AtomicU64,
-    /// The tag, and how many bytes there are.
+    /// The tag and the payload length.
     mark: AtomicU64,
     words: [AtomicU64; WORDS],
 }
@@ -52,16 +56,16 @@ struct RingCell {
 /// A message that fits into a ring.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShortMessage {
-    /// How it was sent.
     pub envelope: Envelope,
-    /// By whom, by the rank in the world.
+    /// The sender's world rank.
     pub from: u32,
     len: usize,
     bytes: [u8; MOST],
 }
 
 impl ShortMessage {
-    /// One whose bytes `fill` writes; `None` if they are too many, or if that fails.
+    /// Creates a message whose payload `fill` writes. Returns `None` if `len` is too large or
+    /// `fill` fails.
     pub fn new(
         from: u32,
         envelope: Envelope,
@@ -73,12 +77,11 @@ impl ShortMessage {
         fill(bytes.get_mut(..len)?).then_some(Self { envelope, from, len, bytes })
     }
 
-    /// Its bytes.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes[..self.len]
     }
 
-    /// The status of a receive that takes all of it.
+    /// Returns the status of a receive of the whole message.
     pub fn status(&self) -> RequestStatus {
         RequestStatus::received(&self.envelope, self.len as u64, c::MPI_SUCCESS)
     }
@@ -88,6 +91,7 @@ impl MessageRing {
     /// Adds a message, unless the ring is full.
     pub fn put(&self, message: &ShortMessage) -> bool {
         let mut counts = self.senders.0.lock();
+        debug_assert!(counts.put - counts.taken <= CELLS as u64, "the ring has been overrun");
         if counts.put - counts.taken == CELLS as u64 {
             counts.taken = self.taken.0.load(Ordering::Acquire);
             if counts.put - counts.taken == CELLS as u64 {
@@ -97,7 +101,7 @@ impl MessageRing {
         let cell = self.cell(counts.put);
         let Envelope { context, source, tag } = message.envelope;
         let words = message.bytes.as_chunks().0.iter().take(message.len.div_ceil(8));
-        // The line that the receiver watches last, so that it is taken from there once.
+        // Write the cache line that the receiver polls last, so that it changes owner only once.
         for (word, bytes) in cell.words.iter().zip(words).rev() {
             word.store(u64::from_le_bytes(*bytes), Ordering::Relaxed);
         }
@@ -109,12 +113,11 @@ impl MessageRing {
         true
     }
 
-    /// Whether a message is in it.
     pub fn has_message(&self) -> bool {
         self.first().is_some()
     }
 
-    /// Takes the first message out, if it is wanted with its envelope and length.
+    /// Removes the first message, if `predicate` accepts its envelope and length.
     pub fn take_if(&self, wanted: impl FnOnce(&Envelope, usize) -> bool) -> Option<ShortMessage> {
         let (number, cell) = self.first()?;
         let (source, from) = halves(cell.sender.load(Ordering::Relaxed));
@@ -148,7 +151,7 @@ fn pair(high: u32, low: u32) -> u64 {
     u64::from(high) << 32 | u64::from(low)
 }
 
-#[allow(clippy::cast_possible_truncation, reason = "each has 32 bits")]
+#[allow(clippy::cast_possible_truncation, reason = "each half has 32 bits")]
 fn halves(pair: u64) -> (u32, u32) {
     ((pair >> 32) as u32, pair as u32)
 }

@@ -12,7 +12,7 @@
 //!
 //! | Receiver | Payload | Sending side | Receiving side |
 //! |---|---|---|---|
-//! | local | up to 96 B | `put_short`, into a ring | `take_direct`, or the next lock of the inbox |
+//! | local | up to 96 B | `try_send_short`, into a ring | `take_direct`, or the next lock of the inbox |
 //! | local | up to 64 KiB | `send_local_eager` | `copy` |
 //! | local | larger | `send_local_rendezvous` | `receive_local_rendezvous` |
 //! | remote | up to 16 KiB | `send_remote_eager` | `accept_eager`, then `copy` |
@@ -43,23 +43,25 @@
 //! A rendezvous payload stays in the sender's memory, and every other payload counts against a
 //! limit. An inbox stops accepting local eager messages at 8 MiB. A remote sender has 32 to 256 KiB
 //! of credit with each receiver, which the receiver's node enforces, and its own node buffers at
-//! most 16 MiB for it. Beyond `inbox::MOST_QUEUED` unmatched envelopes or receives, an operation
+//! most 16 MiB for it. Beyond `inbox::MAX_QUEUED` unmatched envelopes or receives, an operation
 //! fails with `MPI_ERR_NO_MEM`.
 //!
 //! # Files
-//! | file | what it does |
+//! | module | responsibility |
 //! |---|---|
-//! | `inbox`, `match_queue` | which receive takes which message; pure |
-//! | `request` | a send, receive or collective that is not complete yet |
-//! | `mailbox`, `message_ring` | short messages to a rank, without a lock |
-//! | `copy` | bytes, memory to memory |
-//! | `spinning` | how a rank waits before it sleeps |
-//! | `world`, `endpoint` | a world on this node, and a rank's way to the others |
+//! | `endpoint` | a rank's interface to the engine |
+//! | `world`, `worlds` | one job's state on this node; the table of all jobs |
+//! | `request` | completion of sends, receives and collectives |
+//! | `inbox`, `match_queue` | matching: the posted-receive and unexpected-message queues |
+//! | `mailbox`, `message_ring` | the fast path for short messages |
 //! | `local_send` | eager and rendezvous sends to a rank on this node |
-//! | `remote_ranks`, `incoming`, `bulk` | ranks on other nodes: envelopes and credit; bytes of long messages |
-//! | `failure` | ranks and nodes that are lost, revoked communicators, aborted jobs |
-//! | `failed_collectives` | ranks that could not do their part in a collective |
-//! | `worlds` | all worlds of this node |
+//! | `remote_ranks` | sends to other nodes, and flow control |
+//! | `incoming` | validation and handling of messages from other nodes |
+//! | `bulk` | the payload streams of remote rendezvous |
+//! | `copy` | copies of payloads between memories |
+//! | `poller` | busy-polling before a rank sleeps |
+//! | `failure` | failed ranks and nodes, revoked communicators and aborted jobs |
+//! | `failed_collectives` | propagation of one rank's error in a collective |
 
 mod bulk;
 mod copy;
@@ -85,7 +87,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 pub use endpoint::RankEndpoint;
-pub use message_ring::MOST as SHORT_MESSAGE;
+pub use message_ring::MOST;
 pub use request::{RankRequest, RequestStatus};
 pub use world::{RankTraffic, RankWorld, sum};
 pub use worlds::Worlds;
@@ -94,32 +96,28 @@ use super::memory::RankMemory;
 use super::types::Datatype;
 use crate::wire::mpi::RankRoute;
 
-/// What a message carries beside its bytes.
+/// The fields by which a message is matched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Envelope {
-    /// The communicator's context.
     pub context: u64,
-    /// The sender, by its rank in the group that the receiver sees.
+    /// The sender's rank, as the receiver's communicator numbers it.
     pub source: u32,
-    /// Its tag.
     pub tag: i32,
 }
 
-/// What a receive or a probe takes.
+/// The envelopes that a receive or a probe matches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MatchPattern {
-    /// The communicator's context.
     pub context: u64,
-    /// From whom; `None` from any.
+    /// `None` is `MPI_ANY_SOURCE`.
     pub source: Option<u32>,
-    /// The world's rank of that one; it may fail.
+    /// The world rank of the source, whose failure fails the receive.
     pub world_source: Option<u32>,
-    /// Which tag; `None` any.
+    /// `None` is `MPI_ANY_TAG`.
     pub tag: Option<i32>,
 }
 
 impl MatchPattern {
-    /// Whether it takes a message.
     pub fn takes(&self, envelope: &Envelope) -> bool {
         self.context == envelope.context
             && self.source.is_none_or(|source| source == envelope.source)
@@ -127,52 +125,49 @@ impl MatchPattern {
     }
 }
 
-/// Elements in a rank's memory.
+/// A buffer in a rank's memory: `count` elements of a datatype.
 #[derive(Debug, Clone)]
 pub struct MemorySpan {
-    /// Whose.
     pub memory: RankMemory,
-    /// Where they begin.
+    /// The buffer's address.
     pub at: u64,
-    /// How many.
     pub count: u64,
-    /// Of which type.
     pub datatype: Datatype,
 }
 
 impl MemorySpan {
-    /// Bytes of its elements.
+    /// Returns the packed size in bytes.
     pub fn bytes(&self) -> u64 {
         self.datatype.size().saturating_mul(self.count)
     }
 }
 
-/// What is sent.
+/// The data of a send.
 #[derive(Debug, Clone)]
 pub enum SendPayload {
-    /// Elements of the sender's memory, which it leaves alone until the request is complete.
+    /// A buffer in the sender's memory, which must not change until the request completes.
     Guest(MemorySpan),
-    /// Bytes of the host.
+    /// Bytes in host memory.
     Host(Bytes),
 }
 
-/// Where a message goes.
+/// The destination of a receive.
 #[derive(Debug, Clone)]
 pub enum SendTarget {
-    /// Elements of the receiver's memory. A longer message is cut, which is an error.
+    /// A buffer in the receiver's memory. A larger message is truncated, with `MPI_ERR_TRUNCATE`.
     Guest(MemorySpan),
-    /// Bytes of the host, at most so many; [`RankRequest::take_bytes`] gives them.
+    /// At most this many bytes of host memory, which [`RankRequest::take_bytes`] returns.
     Host(u64),
 }
 
-/// When a send is complete.
+/// The send mode, which determines when a send completes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SendCompletion {
-    /// When the buffer may be used again.
+    /// Completes when the buffer may be reused.
     Standard,
-    /// When the receive has begun.
+    /// Completes when a receive has matched the message.
     Synchronous,
-    /// As standard; it is an error if no receive was posted.
+    /// The program promises that the receive is already posted. Handled like a standard send.
     Ready,
 }
 
@@ -187,17 +182,15 @@ struct SendOperation<'a> {
     request: &'a Arc<RankRequest>,
 }
 
-/// A message that a matching probe took out of the queue.
+/// A message that a matched probe (`MPI_Mprobe`) has removed from the inbox.
 #[derive(Debug)]
 pub struct ProbedMessage {
     pub(super) inner: inbox::UnexpectedMessage,
 }
 
-/// What a probe found.
+/// The envelope and the size of a message that a probe found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProbeResult {
-    /// Who sent it, and how.
     pub envelope: Envelope,
-    /// How many bytes it has.
     pub bytes: u64,
 }

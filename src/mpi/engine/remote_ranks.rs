@@ -1,10 +1,12 @@
-//! The way to ranks on other nodes: what waits there, and who may still send how much.
+//! Sends to ranks on other nodes, and their credit-based flow control.
 //!
-//! A short message travels with its envelope as long as its pair of ranks has credit; the receiver
-//! keeps at most that much of it. Without credit, and when it is long, only the envelope travels:
-//! the receiver asks for the bytes when a receive takes the message. Of short ones the sender's
-//! node keeps the bytes until then, within limits, so that programs may send much before they
-//! receive; as soon as there is credit again they follow.
+//! A small message is sent eagerly while its sender has credit with the receiver, which bounds what
+//! the receiver's node must buffer. For a large message, or without credit, only the envelope is
+//! sent, and the receiver fetches the payload when a receive matches it.
+//!
+//! Many programs send a lot before they receive. So that they do not block, the sender's node
+//! buffers small payloads that have no credit, up to a limit, and forwards them when credit
+//! returns.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,60 +24,57 @@ use crate::mpi::constants as c;
 use crate::net::{Net, PacketReceiver, PeerTable, SendError, ServiceId};
 use crate::wire::mpi::{MAX_EAGER, MessageMark, MpiMessage, MpiTold, RankRoute, WorldId};
 
-/// What a rank may hold of all others' short messages; shared out evenly, within limits.
+/// The eager bytes that a rank accepts from all senders together. Each sender gets an equal share,
+/// clamped to the two limits below.
 const CREDIT_OF_RANK: u64 = 16 << 20;
 const LEAST_CREDIT: u64 = 32 << 10;
 const MOST_CREDIT: u64 = 256 << 10;
 
-/// Bytes of a rank's short messages that its own node keeps for those who had no credit left for
-/// them.
+/// The most bytes that a node buffers for one local rank's small sends that have no credit.
 pub const MOST_KEPT: u64 = 16 << 20;
 
-/// Bytes of short messages from one rank to another that may wait there.
+/// Returns the credit, in bytes, that each rank has with each other rank in a world of this size.
 pub fn credit(ranks: u32) -> u64 {
     (CREDIT_OF_RANK / u64::from(ranks.max(1))).clamp(LEAST_CREDIT, MOST_CREDIT)
 }
 
-/// Whoever is told when no rank of a world is left on this node.
+/// The table of worlds, as a world sees it.
 pub trait WorldHome: Send + Sync {
-    /// Forgets the world.
+    /// Removes a world that has no ranks left on this node.
     fn forget(&self, world: WorldId);
 }
 
-/// The ranks of one world on other nodes.
+/// A world's connection to its ranks on other nodes.
 pub struct RemoteRanks {
     pub(super) net: Net,
     pub(super) packets: PacketReceiver,
     pub(super) home: Weak<dyn WorldHome>,
     pub(super) books: Mutex<RemoteBooks>,
-    /// The connections that the world began with; what comes over another one is not believed.
+    /// The first connection seen to each node. Messages on a later one are ignored, because earlier
+    /// messages may have been lost.
     links: Mutex<BTreeMap<NodeId, u64>>,
 }
 
 impl std::fmt::Debug for RemoteRanks {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Far").finish_non_exhaustive()
+        f.debug_struct("RemoteRanks").finish_non_exhaustive()
     }
 }
 
-/// A message that waits for its receiver to take it.
+/// A remote send that is waiting for a response from the receiver's node.
 #[derive(Debug)]
 pub struct RendezvousSend {
-    /// Completed when it did.
     pub request: Arc<RankRequest>,
-    /// Its bytes; none, if they went with the envelope.
+    /// `None` for a synchronous eager send, whose payload went with the envelope.
     pub payload: Option<SendPayload>,
-    /// Who sends it.
     pub from: u32,
-    /// To whom.
     pub to: u32,
-    /// In which context.
     pub context: u64,
-    /// The sender does not wait for it: the bytes are kept here.
+    /// Set for a buffered send, whose payload is a copy that the sending rank does not wait for.
     kept: Option<BufferedBytes>,
 }
 
-/// A part of what is kept for a rank, until it is dropped.
+/// A reservation against [`MAX_BUFFERED_BYTES`], released on drop.
 #[derive(Debug)]
 struct BufferedBytes {
     all: Arc<AtomicU64>,
@@ -88,27 +87,27 @@ impl Drop for BufferedBytes {
     }
 }
 
-/// See [`RemoteRanks`].
+/// The pending remote sends and the credit of a world's local ranks.
 #[derive(Debug, Default)]
 pub struct RemoteBooks {
+    /// The id of the latest send. Ids start at 1.
     number: u64,
     sends: HashMap<u64, RendezvousSend>,
-    /// By the rank here and the other one.
+    /// By local rank and remote rank.
     pairs: HashMap<(u32, u32), RankPair>,
-    /// Bytes that are kept for each rank here.
+    /// The total of buffered bytes for each local rank.
     kept: HashMap<u32, Arc<AtomicU64>>,
 }
 
 #[derive(Debug, Default)]
 struct RankPair {
-    /// Credit that the rank here has used.
+    /// The credit that the local rank has used.
     spent: u64,
-    /// Credit that the other one has used, as far as it does not know better.
+    /// The credit that the remote rank has used and that has not been returned to it.
     held: u64,
-    /// Of that, what it is to be returned.
+    /// The part of `peer_spent` whose messages have been received, and which is due to be returned.
     owed: u64,
-    /// Messages from here to there of which the bytes are kept and were not sent, as they were
-    /// sent.
+    /// The ids of the buffered sends whose payloads have not been forwarded, oldest first.
     kept: VecDeque<u64>,
 }
 
@@ -117,7 +116,7 @@ struct EnvelopeFrame {
     header: MpiTold,
     /// The payload of an eager send; empty otherwise.
     body: Bytes,
-    /// The key of the send in `RemoteBooks::sends`, or 0 if it expects no response.
+    /// The key of the send in `FlowControl::sends`, or 0 if it expects no response.
     number: u64,
     /// Whether the send is complete once this frame is queued.
     completes_send: bool,
@@ -141,6 +140,7 @@ impl RemoteBooks {
     /// Sends the payload with the envelope, on credit that the caller has spent. Only a synchronous
     /// send waits for an acknowledgement.
     fn send_remote_eager(&mut self, send: SendOperation<'_>, body: Bytes) -> EnvelopeFrame {
+        debug_assert!(body.len() <= MAX_EAGER, "the peer would reject this eager payload");
         let number = if send.is_synchronous { self.add(send.pending(None)) } else { 0 };
         let header = MpiTold::Eager(send.route, send.mark(), number);
         EnvelopeFrame { header, body, number, completes_send: !send.is_synchronous }
@@ -181,23 +181,25 @@ impl RemoteBooks {
         self.number
     }
 
-    /// The message with this number, if it goes that way.
+    /// Removes and returns a pending send, if it has this sender and receiver.
     pub fn take(&mut self, number: u64, from: u32, to: u32) -> Option<RendezvousSend> {
         let its = self.sends.get(&number)?;
         (its.from == from && its.to == to).then(|| self.sends.remove(&number))?
     }
 
-    /// The other rank sent a short message; `false` if it had no credit for that.
+    /// Charges a remote rank for an eager message. Returns `false` if that exceeds its credit.
     pub fn hold(&mut self, here: u32, other: u32, cost: u64, most: u64) -> bool {
         let pair = self.pairs.entry((here, other)).or_default();
         pair.held += cost;
         pair.held <= most
     }
 
-    /// It was taken. Returns what is to be returned now.
+    /// Records that an eager message has been received. Credit is returned in batches: this yields
+    /// the amount once half of the limit has accumulated.
     fn release(&mut self, here: u32, other: u32, cost: u64, most: u64) -> Option<u64> {
         let pair = self.pairs.entry((here, other)).or_default();
         pair.owed += cost;
+        debug_assert!(pair.owed <= pair.held, "more credit was released than was charged");
         if pair.owed < most / 2 {
             return None;
         }
@@ -205,16 +207,16 @@ impl RemoteBooks {
         Some(std::mem::take(&mut pair.owed))
     }
 
-    /// The other rank gives credit back.
+    /// Restores credit that a remote rank has returned.
     pub fn refund(&mut self, here: u32, other: u32, cost: u64) {
         let pair = self.pairs.entry((here, other)).or_default();
         pair.spent = pair.spent.saturating_sub(cost);
     }
 
-    /// Room for a short message of a rank that goes on without waiting.
+    /// Reserves space for a buffered send, unless the rank has reached its limit.
     fn keep(&mut self, here: u32, bytes: u64) -> Option<BufferedBytes> {
         let all = self.kept.entry(here).or_default();
-        // Only this function adds to the sum, and it holds the lock of [`RemoteBooks`].
+        // Only this function increases the total, and it runs under the lock.
         if all.load(Ordering::Relaxed) + bytes > MOST_KEPT {
             return None;
         }
@@ -222,12 +224,12 @@ impl RemoteBooks {
         Some(BufferedBytes { all: all.clone(), bytes })
     }
 
-    /// The next message whose bytes can follow it, as there is credit for them.
+    /// Spends credit on the oldest buffered payload and returns it, if there is enough.
     fn next_to_fill(&mut self, route: RankRoute, most: u64) -> Option<(u64, Bytes)> {
         loop {
             let pair = self.pairs.get_mut(&(route.from, route.to))?;
             let number = *pair.kept.front()?;
-            // It may have been asked for, or withdrawn.
+            // The send may have been fetched or cancelled meanwhile.
             let sending = self.sends.get(&number);
             let Some(SendPayload::Host(bytes)) = sending.and_then(|its| its.payload.as_ref())
             else {
@@ -244,8 +246,10 @@ impl RemoteBooks {
         }
     }
 
+    /// Spends credit for an eager send. Returns `false` if there is not enough.
     fn spend(&mut self, here: u32, other: u32, cost: u64, most: u64) -> bool {
         let pair = self.pairs.entry((here, other)).or_default();
+        debug_assert!(pair.spent <= most, "the sender has overdrawn its credit");
         let fits = pair.spent + cost <= most;
         pair.spent += if fits { cost } else { 0 };
         fits
@@ -253,19 +257,18 @@ impl RemoteBooks {
 }
 
 impl RemoteRanks {
-    /// Over these connections.
     pub fn new(net: Net, home: Weak<dyn WorldHome>, nodes: &[NodeId]) -> Self {
         let up = |node: &NodeId| Some((*node, net.peers().borrow().get(node)?.up?.link));
         let links = Mutex::new(nodes.iter().filter_map(up).collect());
         Self { packets: net.packet_receiver(), net, home, books: Mutex::default(), links }
     }
 
-    /// Whether this is the connection that the world knows; the first one is.
+    /// Whether this is the world's connection to a node. The first one that is seen becomes that.
     pub fn knows(&self, node: NodeId, link: u64) -> bool {
         *self.links.lock().entry(node).or_insert(link) == link
     }
 
-    /// Of these nodes, those whose connection was lost.
+    /// Returns those of `nodes` whose connection has been lost or replaced.
     pub fn lost(&self, nodes: &[NodeId], table: &PeerTable) -> Vec<NodeId> {
         let mut links = self.links.lock();
         let mut lost = |node: &&NodeId| {
@@ -282,20 +285,21 @@ impl RemoteRanks {
         nodes.iter().filter(|node| lost(node)).copied().collect()
     }
 
-    /// Of these nodes, those that there was no connection to yet.
+    /// Returns those of `nodes` that have never been connected.
     pub fn unseen(&self, nodes: &[NodeId]) -> Vec<NodeId> {
         let links = self.links.lock();
         nodes.iter().filter(|node| !links.contains_key(node)).copied().collect()
     }
 
-    /// The messages of a rank that are kept here: it may have ended for others only when they left.
+    /// Returns the requests of a rank's buffered sends. The rank must not finalize before they
+    /// complete.
     pub fn kept(&self, rank: u32) -> Vec<Arc<RankRequest>> {
         let books = self.books.lock();
         let its = books.sends.values().filter(|its| its.from == rank && its.kept.is_some());
         its.map(|its| its.request.clone()).collect()
     }
 
-    /// Fails the messages that `over` says.
+    /// Fails the pending sends that satisfy a predicate.
     pub fn fail_sends(&self, over: impl Fn(&RendezvousSend) -> bool, class: i32) {
         let mut books = self.books.lock();
         let failed: Vec<_> =
@@ -306,16 +310,16 @@ impl RemoteRanks {
 }
 
 impl RankWorld {
-    /// Tells a node something.
+    /// Queues a message to a node. Returns `false` if that fails.
     pub(super) fn tell(self: &Arc<Self>, node: NodeId, what: MpiTold, body: Bytes) -> bool {
         let Some(remote) = &self.remote else { return false };
         let message = MpiMessage { world: self.id, what };
         match remote.net.send(node, ServiceId::Mpi, &message, body) {
             Ok(()) => true,
             Err(error) => {
-                tracing::debug!(%error, "a message of an MPI job could not be sent");
-                // The order is broken: for this job the node is gone. Not at once, for what is
-                // locked here may be needed for that.
+                tracing::debug!(%error, "failed to send an MPI message");
+                // The stream now has a gap, so this job must treat the node as lost. That runs in a
+                // task, because it needs locks that the caller may hold.
                 let (world, lost) = (Arc::clone(self), !matches!(error, SendError::TooBig(_)));
                 self.runtime.spawn(async move {
                     if lost {
@@ -327,7 +331,7 @@ impl RankWorld {
         }
     }
 
-    /// Tells all other nodes something.
+    /// Sends a control message to all other nodes of the world.
     pub(super) fn tell_all(self: &Arc<Self>, what: &MpiTold) {
         for node in self.other_nodes() {
             self.tell(node, what.clone(), Bytes::new());
@@ -335,6 +339,7 @@ impl RankWorld {
     }
 
     fn node_of(&self, rank: u32) -> NodeId {
+        debug_assert!(rank < self.size(), "ranks are validated before they are routed");
         self.nodes.get(rank as usize).copied().unwrap_or(self.me)
     }
 
@@ -370,7 +375,8 @@ impl RankWorld {
         if !completes_send {
             request.waits(WaitingPlace::Away(number));
         }
-        // The rank may have ended since the caller looked.
+        // Check for failures only after registering the send, so that a concurrent failure is
+        // either seen here or finds the send.
         if let Some(class) = self.no_send(to, send.envelope.context) {
             remote.books.lock().take(number, from, to);
             return request.fail(class);
@@ -384,13 +390,13 @@ impl RankWorld {
         }
     }
 
-    /// A rank there gives credit back to one here: what was kept for want of it follows.
+    /// Restores a local rank's credit, and forwards the buffered payloads that it now covers.
     pub(super) fn refunded(self: &Arc<Self>, route: RankRoute, bytes: u64) {
         let Some(remote) = &self.remote else { return };
         remote.books.lock().refund(route.from, route.to, bytes);
         let most = credit(self.size());
         loop {
-            // In this order also when others do the same.
+            // Dequeue under the lock, so that concurrent callers take the payloads in order.
             let mut books = remote.books.lock();
             let Some((number, body)) = books.next_to_fill(route, most) else { return };
             drop(books);
@@ -400,7 +406,7 @@ impl RankWorld {
         }
     }
 
-    /// Asks the receiver's node to withdraw a message.
+    /// Asks the receiver's node to cancel a send.
     pub(super) fn cancel_remote(self: &Arc<Self>, number: u64, from: u32) {
         let Some(remote) = &self.remote else { return };
         let to = remote.books.lock().sends.get(&number).filter(|s| s.from == from).map(|s| s.to);
@@ -413,8 +419,8 @@ impl RankWorld {
         }
     }
 
-    /// A message from another node was taken by a rank here: its sender gets its credit back, and
-    /// hears of it if it waits.
+    /// Responds to a remote sender whose message has been received: acknowledges it if the sender
+    /// waits, and releases its credit.
     pub(super) fn taken(self: &Arc<Self>, to: u32, message: &UnexpectedMessage) {
         let (node, route) = (self.node_of(message.from), RankRoute { from: to, to: message.from });
         if message.number > 0 {
@@ -425,7 +431,7 @@ impl RankWorld {
         }
     }
 
-    /// What a rank on another node sent to one here takes no room any more.
+    /// Releases the credit of a message from a remote rank, and returns it when a batch is due.
     pub(super) fn give_back(self: &Arc<Self>, to: u32, from: u32, cost: u64) {
         let Some(remote) = &self.remote else { return };
         let back = remote.books.lock().release(to, from, cost, credit(self.size()));
@@ -436,11 +442,11 @@ impl RankWorld {
     }
 }
 
-/// The longest beginning of a text of at most so many bytes.
+/// Truncates a string to at most `max_len` bytes, at a character boundary.
 pub fn cut(text: &str, most: usize) -> &str {
     let mut end = most.min(text.len());
     while !text.is_char_boundary(end) {
         end -= 1;
     }
-    text.get(..end).unwrap_or_default()
+    &text[..end]
 }

@@ -1,4 +1,5 @@
-//! What is under way: a send, a receive, or a collective; complete once, with a status.
+//! Requests: the completion of a send, a receive or a collective. A request completes exactly once,
+//! with a status.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,23 +12,21 @@ use super::Envelope;
 use crate::mpi::constants as c;
 use crate::mpi::turns;
 
-/// What came of it.
+/// The outcome of a request, as in `MPI_Status`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RequestStatus {
-    /// From whom, by the rank in the communicator.
+    /// The sender's rank in the communicator.
     pub source: i32,
-    /// With which tag.
     pub tag: i32,
-    /// The error's class, or `MPI_SUCCESS`.
+    /// The error class, or `MPI_SUCCESS`.
     pub error: i32,
-    /// How many bytes came.
+    /// The number of bytes received.
     pub bytes: u64,
-    /// Whether it was cancelled.
     pub cancelled: bool,
 }
 
 impl RequestStatus {
-    /// Of a send, or of what has no status of its own.
+    /// The status of a send, or of any other request that receives no message.
     pub const EMPTY: Self = Self {
         source: c::MPI_ANY_SOURCE,
         tag: c::MPI_ANY_TAG,
@@ -36,44 +35,44 @@ impl RequestStatus {
         cancelled: false,
     };
 
-    /// Of a receive that took a message.
+    /// The status of a receive that has matched a message.
     pub(super) fn received(envelope: &Envelope, bytes: u64, error: i32) -> Self {
         let source = i32::try_from(envelope.source).unwrap_or(c::MPI_ANY_SOURCE);
         Self { source, tag: envelope.tag, error, bytes, cancelled: false }
     }
 
-    /// Of a receive that may wait for a process that has failed.
+    /// The status of a receive from `MPI_ANY_SOURCE` that an unacknowledged failure has
+    /// interrupted.
     pub fn in_doubt() -> Self {
         Self::failed(c::MPIX_ERR_PROC_FAILED_PENDING)
     }
 
-    /// Of something that failed.
     pub fn failed(class: i32) -> Self {
         Self { error: class, ..Self::EMPTY }
     }
 }
 
-/// Where it waits for its counterpart.
+/// Where a pending request is queued, so that it can be cancelled.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) enum WaitingPlace {
-    /// Nowhere, or not any more.
+    /// It is not queued, or no longer.
     #[default]
     Nowhere,
-    /// Among the posted receives of its rank, in this slot.
+    /// In this slot of its own rank's posted receives.
     Posted(u32),
-    /// Among the messages for a rank of this node, in this slot.
+    /// In the unexpected messages of a local rank: that rank, and the slot.
     Kept(u32, u32),
-    /// It goes to another node, under this number.
+    /// Among the pending remote sends, with this id.
     Away(u64),
 }
 
-/// A send, a receive or a collective, until it is complete and after.
+/// A pending or completed send, receive or collective.
 #[derive(Debug, Default)]
 pub struct RankRequest {
     done: AtomicBool,
-    /// Whether it may wait for a process that has failed, and its rank does not know that yet.
+    /// Set on a receive from `MPI_ANY_SOURCE` while its communicator has an unacknowledged failure.
     doubt: AtomicBool,
-    /// Whether it waits for a rank that has ended, and can only be cancelled.
+    /// Set on a receive whose source has finalized, and which can therefore only be cancelled.
     vain: AtomicBool,
     state: Mutex<RequestState>,
 }
@@ -83,27 +82,25 @@ struct RequestState {
     status: Option<RequestStatus>,
     bytes: Option<Bytes>,
     place: WaitingPlace,
-    /// Who waits; nearly always one.
+    /// There is nearly always one waiter, which then needs no allocation.
     waker: Option<Waker>,
     more: Vec<Waker>,
 }
 
-/// Most that wait for one request at once: the last ones take the place of the first.
+/// The limit on additional wakers. Beyond it, the oldest is woken and must register again.
 const MOST_WAITING: usize = 64;
 
 impl RankRequest {
-    /// One that is under way.
     pub fn pending() -> Arc<Self> {
         Arc::default()
     }
 
-    /// One that is complete.
     pub fn completed(status: RequestStatus) -> Arc<Self> {
         let state = Mutex::new(RequestState { status: Some(status), ..RequestState::default() });
         Arc::new(Self { done: AtomicBool::new(true), state, ..Self::default() })
     }
 
-    /// Completes it, the first time only. Wakes who waits.
+    /// Completes the request and wakes its waiters. Only the first call has an effect.
     pub fn complete(&self, status: RequestStatus, bytes: Option<Bytes>) {
         let mut state = self.state.lock();
         if state.status.is_some() {
@@ -118,30 +115,29 @@ impl RankRequest {
         waker.into_iter().chain(more).for_each(turns::wake);
     }
 
-    /// Completes it with an error.
     pub fn fail(&self, class: i32) {
         self.complete(RequestStatus::failed(class), None);
     }
 
-    /// It may wait for a process that has failed: whoever waits is told that, and it goes on.
+    /// Makes waits and tests report `MPIX_ERR_PROC_FAILED_PENDING`. The request stays pending.
     pub(super) fn doubts(&self) {
         self.stirs(&self.doubt);
     }
 
-    /// It waits for a rank that has ended in order: it can be tested and cancelled, but who waits for it
-    /// alone is told.
+    /// Records that the source has finalized. The request can still be tested and cancelled, but a
+    /// wait for it alone fails.
     pub(super) fn in_vain(&self) {
         self.stirs(&self.vain);
     }
 
-    /// Fails if it waits in vain.
+    /// Fails a receive whose source has finalized.
     pub fn fail_if_in_vain(&self) {
         if self.vain.load(Ordering::Acquire) {
             self.fail(c::MPIX_ERR_PROC_FAILED);
         }
     }
 
-    /// Notes this, unless it is complete, and wakes who waits.
+    /// Sets a flag and wakes the waiters, unless the request is complete.
     fn stirs(&self, what: &AtomicBool) {
         let mut state = self.state.lock();
         if state.status.is_some() {
@@ -153,18 +149,17 @@ impl RankRequest {
         waker.into_iter().chain(more).for_each(turns::wake);
     }
 
-    /// Its rank knows of those failures now.
+    /// Called when the rank has acknowledged the failures.
     pub(super) fn trusts(&self) {
         self.doubt.store(false, Ordering::Release);
     }
 
-    /// Whether it may wait for a process that has failed.
+    /// Whether the request is interrupted by an unacknowledged failure.
     pub fn is_in_doubt(&self) -> bool {
         self.doubt.load(Ordering::Acquire) && !self.is_done()
     }
 
-    /// What a wait or a test is to say: what came of it, or that it is in doubt. Else has `waker`
-    /// woken when there is something to say.
+    /// Like [`Self::poll`], but also returns a status if the request has a pending failure.
     pub fn poll_settled(&self, waker: &Waker) -> Option<RequestStatus> {
         let doubt = self.doubt.load(Ordering::Acquire);
         if waker.will_wake(Waker::noop()) {
@@ -179,33 +174,31 @@ impl RankRequest {
         status
     }
 
-    /// Notes where it waits.
     pub(super) fn waits(&self, place: WaitingPlace) {
         self.state.lock().place = place;
     }
 
-    /// Where it waits.
     pub(super) fn place(&self) -> WaitingPlace {
         self.state.lock().place
     }
 
-    /// Whether it is complete.
     pub fn is_done(&self) -> bool {
         self.done.load(Ordering::Acquire)
     }
 
-    /// What came of it, once it is complete.
+    /// Returns the status, if the request is complete.
     pub fn status(&self) -> Option<RequestStatus> {
-        // The lock is left to who completes it.
+        // Check the flag first, so that polling does not contend with the completing thread.
         if self.is_done() { self.state.lock().status } else { None }
     }
 
-    /// The bytes of a receive into the host's memory.
+    /// Takes the payload of a receive into host memory.
     pub fn take_bytes(&self) -> Option<Bytes> {
         self.state.lock().bytes.take()
     }
 
-    /// Looks whether it is complete, and else has `waker` woken when it is.
+    /// Returns the status if the request is complete, and otherwise registers `waker`. A no-op
+    /// waker means that the caller is busy-polling, and skips the registration.
     pub fn poll(&self, waker: &Waker) -> Option<RequestStatus> {
         if waker.will_wake(Waker::noop()) {
             return self.status();
@@ -217,7 +210,7 @@ impl RankRequest {
         state.status
     }
 
-    /// Waits until it is complete.
+    /// Waits until the request is complete.
     pub async fn done(&self) -> RequestStatus {
         std::future::poll_fn(|cx| match self.poll(cx.waker()) {
             Some(status) => Poll::Ready(status),

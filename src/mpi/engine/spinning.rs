@@ -1,5 +1,5 @@
-//! How a rank waits before it sleeps: it looks again and again, and reads the network by itself if
-//! its message may come from there.
+//! Busy-polling by a rank before it sleeps, within the limits of [`crate::busy_poll`]. If its
+//! message may come from another node, the rank also reads the network itself.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -13,17 +13,17 @@ use crate::busy_poll::{BusyPoll, YIELD_INTERVAL};
 use crate::instance::offer_woken;
 use crate::net::PacketReceiver;
 
-/// Looks between two checks of the clock.
+/// The number of polls between two reads of the clock.
 const LOOKS_PER_CHECK: u32 = 24;
-/// How often a worker may move to another core: there may be no free one.
+/// Limits how often a worker moves to another core, because there may be no idle one.
 const MOVE_EVERY: Duration = Duration::from_millis(5);
 
 thread_local! {
-    /// When this worker did so.
-    static MOVED: Cell<Option<Instant>> = const { Cell::new(None) };
+    /// When this worker last moved to another core.
+    static LAST_MIGRATION: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
-/// One wait of a rank.
+/// The busy-polling phase of one wait.
 pub(super) struct RankSpinner<'a> {
     world: &'a RankWorld,
     place: &'a Arc<LocalRank>,
@@ -31,25 +31,26 @@ pub(super) struct RankSpinner<'a> {
 }
 
 impl<'a> RankSpinner<'a> {
-    /// For something of this rank of the world, or of any.
+    /// Prepares to wait for a message from this world rank, or from any rank if it is `None`.
     pub fn new(world: &'a RankWorld, place: &'a Arc<LocalRank>, source: Option<u32>) -> Self {
         let is_far = source.map_or(world.spread, |source| world.here(source).is_none());
         let packets = world.remote.as_ref().filter(|_| is_far).map(|remote| &remote.packets);
         Self { world, place, packets }
     }
 
-    /// Spins until `done` says so, as long as a running rank may need to send; returns whether it did.
+    /// Polls until `done` returns `true` or the time limit expires, and returns which happened. The
+    /// outcome feeds the world's backoff.
     pub fn until(&self, mut done: impl FnMut() -> bool) -> bool {
         let found = looks(&mut done) || self.for_long(&mut done);
         self.world.poll_backoff.record(found);
         found
     }
 
-    /// Looks until this time at most.
+    /// Polls until `done` returns `true` or the deadline passes, without yielding the core.
     pub fn look_until(&self, until: Instant, done: &mut impl FnMut() -> bool) -> bool {
         if let Some(packets) = self.packets {
             return packets.receive_until(until, || {
-                // Packets may be for other guests.
+                // The packets may have woken other guests.
                 offer_woken();
                 done()
             });
@@ -62,6 +63,7 @@ impl<'a> RankSpinner<'a> {
         true
     }
 
+    /// Polls up to the time limit, and yields the core between polls after the first interval.
     fn for_long(&self, done: &mut impl FnMut() -> bool) -> bool {
         let (begun, limit) = (Instant::now(), BusyPoll::current().remote());
         let interval = YIELD_INTERVAL.min(limit);
@@ -81,18 +83,19 @@ impl<'a> RankSpinner<'a> {
     }
 }
 
-/// Moves this thread to another core, unless it has done so lately; returns whether it did. The
-/// kernel takes milliseconds to part two threads that spin on one core, and ranks are not bound.
+/// Moves this thread to another core, unless it has moved recently, and returns whether it did.
+/// Ranks are not pinned, and the kernel takes milliseconds to separate two threads that poll on one
+/// core.
 fn leave_core() -> bool {
     let now = Instant::now();
-    if MOVED.get().is_some_and(|moved| now - moved < MOVE_EVERY) {
+    if LAST_MIGRATION.get().is_some_and(|moved| now - moved < MOVE_EVERY) {
         return false;
     }
-    MOVED.set(Some(now));
+    LAST_MIGRATION.set(Some(now));
     let Ok(allowed) = sched_getaffinity(None) else { return false };
     let mut others = allowed;
     others.unset(sched_getcpu().min(CpuSet::MAX_CPU - 1));
-    // It fails if there is no other core.
+    // This fails if there is no other core.
     sched_setaffinity(None, &others).is_ok() && sched_setaffinity(None, &allowed).is_ok()
 }
 
@@ -115,7 +118,7 @@ mod tests {
         let allowed = sched_getaffinity(None).unwrap();
         assert_eq!(leave_core(), allowed.count() > 1);
         assert_eq!(sched_getaffinity(None).unwrap(), allowed);
-        MOVED.set(Instant::now().checked_add(Duration::from_secs(3600)));
+        LAST_MIGRATION.set(Instant::now().checked_add(Duration::from_secs(3600)));
         assert!(!leave_core());
     }
 }

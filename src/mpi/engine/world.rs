@@ -1,4 +1,5 @@
-//! A world as one node sees it: its ranks here, and those on other nodes.
+//! A world is the set of ranks of one attempt at a job. This is its state on one node, and the
+//! delivery of messages to its local ranks.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -22,78 +23,75 @@ use crate::mpi::coll::meeting::Meetings;
 use crate::mpi::constants as c;
 use crate::wire::mpi::WorldId;
 
-/// A message of more bytes is copied on a thread that may be busy for long.
+/// A copy of more bytes than this runs on the blocking pool.
 const LONG_COPY: u64 = 8 << 20;
 
-/// The ranks of one job.
+/// One node's view of the ranks of a job.
 #[derive(Debug)]
 pub struct RankWorld {
-    /// Which one.
     pub(super) id: WorldId,
     pub(super) me: NodeId,
+    /// The node of each rank.
     pub(super) nodes: Vec<NodeId>,
+    /// One entry for each rank. Only those of local ranks are used.
     pub(super) places: Vec<Arc<LocalRank>>,
-    /// Whether its ranks here may spin before they sleep.
+    /// Whether all local ranks can run at once, which busy-polling requires.
     lively: bool,
-    /// Whether it has ranks on other nodes.
+    /// Whether any rank is on another node.
     pub(super) spread: bool,
-    /// Whether spinning is worth it.
+    /// Suspends busy-polling after misses.
     pub(super) poll_backoff: PollBackoff,
-    /// The way to other nodes; a world without has all ranks here.
+    /// `None` for a world that was created without a network.
     pub(super) remote: Option<RemoteRanks>,
-    /// Where ranks of this node meet for collectives.
     pub(super) meetings: Meetings,
-    /// Whether anything was lost, revoked or aborted. Otherwise `fate` need not be locked.
+    /// Set at the first exit, revocation, abort or abandoned collective. Until then, the send and
+    /// receive paths need not lock `failures`.
     pub(super) trouble: AtomicBool,
-    /// Locked after a place's inbox, if both.
+    /// Lock order: after an inbox.
     pub(super) fate: Mutex<KnownEnds>,
-    /// Runs its background tasks.
+    /// Runs background tasks.
     pub(super) runtime: Handle,
 }
 
-/// A rank on this node.
+/// The state of a rank on this node.
 #[derive(Debug, Default)]
 pub(super) struct LocalRank {
     pub inbox: RankMailbox,
-    /// The core on which it spins for long, from 1 on.
+    /// The core on which the rank is busy-polling, plus one; 0 if it is not in a long poll.
     pub core: AtomicUsize,
-    /// Ends the rank.
+    /// Terminates the rank when the job is aborted.
     pub control: OnceLock<Arc<CallControl>>,
-    /// The call that the rank waits in.
+    /// The MPI function in which the rank is blocked.
     pub waits_in: Mutex<Option<&'static str>>,
-    /// Whether a rank sits here, or sat.
+    /// Whether the rank has started. It stays set after the rank exits.
     pub taken: AtomicBool,
-    /// Whether its errors can be handled: the loss of another rank does not end the job.
+    /// Whether the rank handles errors, so that another rank's failure need not abort the job.
     pub survives: AtomicBool,
+    /// Traffic by destination rank, allocated on the first send.
     sent: OnceLock<Box<[SentCounts]>>,
 }
 
-/// What a rank sent to another.
 #[derive(Debug, Default)]
 struct SentCounts {
     messages: AtomicU64,
     bytes: AtomicU64,
 }
 
-/// What one rank sent to another.
+/// The traffic from one rank to another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RankTraffic {
-    /// The sender.
     pub from: u32,
-    /// The receiver.
     pub to: u32,
-    /// How many messages.
     pub messages: u64,
-    /// How many bytes.
     pub bytes: u64,
 }
 
 impl LocalRank {
-    /// Counts what its rank sends.
+    /// Counts one message from this rank.
     pub fn count(&self, to: u32, ranks: usize, bytes: u64) {
         let all = self.sent.get_or_init(|| (0..ranks).map(|_| SentCounts::default()).collect());
         if let Some(sent) = all.get(to as usize) {
-            // Nearly always one thread counts.
+            // These atomics are cheap, because there is rarely more than one writer.
             sent.messages.fetch_add(1, Ordering::Relaxed);
             sent.bytes.fetch_add(bytes, Ordering::Relaxed);
         }
@@ -101,7 +99,7 @@ impl LocalRank {
 }
 
 impl RankWorld {
-    /// One whose ranks are all on this node.
+    /// Creates a world whose ranks are all on this node.
     pub fn local(size: u32, runtime: Handle) -> Arc<Self> {
         let me = NodeId(0);
         let id = WorldId { world: CallId(0), epoch: 0 };
@@ -109,14 +107,14 @@ impl RankWorld {
         Arc::new(Self::new(id, me, vec![me; size as usize], None, (runtime, workers)))
     }
 
-    /// The same, but its collectives are done by messages, as those of ranks on several nodes are.
+    /// Like [`Self::local`], but all collectives use messages, as they do between nodes.
     pub fn apart(size: u32, runtime: Handle) -> Arc<Self> {
         let world = Self::local(size, runtime);
         world.meetings.close();
         world
     }
 
-    /// `workers` is how many ranks can run here at once.
+    /// `workers` is the number of ranks that can run on this node at once.
     pub(super) fn new(
         id: WorldId,
         me: NodeId,
@@ -160,16 +158,16 @@ impl RankWorld {
     }
 
     fn abort_after_panic(self: &Arc<Self>, panic: &str) {
-        self.abort(c::MPI_ERR_INTERN, &format!("internal error of the runtime: {panic}"), None);
+        self.abort(c::MPI_ERR_INTERN, &format!("internal runtime error: {panic}"), None);
     }
 
-    /// Whether a rank here should spin before it sleeps: all can run at once, and it is worth it.
+    /// Whether a local rank should busy-poll before it sleeps.
     pub(super) fn may_spin(&self) -> bool {
         self.lively && self.poll_backoff.should_poll()
     }
 
-    /// Whether another rank here spins for long on the same core as this one. Then each keeps the
-    /// other from running.
+    /// Records this rank's core, and returns whether another local rank is busy-polling on the same
+    /// one. If so, each keeps the other from running.
     pub(super) fn shares_core(&self, place: &Arc<LocalRank>) -> bool {
         let core = rustix::thread::sched_getcpu() + 1;
         place.core.store(core, Ordering::Relaxed);
@@ -178,29 +176,26 @@ impl RankWorld {
         })
     }
 
-    /// Moves all messages from rings to inboxes: who hears next that a rank sends no more must
-    /// find what it has sent.
+    /// Drains the rings of all local ranks. Call this before announcing that a rank will send no
+    /// more, so that receivers find everything that it has sent.
     pub(super) fn empty_rings(&self) {
         self.places_here().for_each(|(_, place)| drop(place.inbox.lock()));
     }
 
-    /// How many ranks it has.
     pub(super) fn size(&self) -> u32 {
         u32::try_from(self.nodes.len()).unwrap_or(u32::MAX)
     }
 
-    /// The place of a rank, if it is on this node.
+    /// Returns the state of a rank, if it is on this node.
     pub(super) fn here(&self, rank: u32) -> Option<&Arc<LocalRank>> {
         let at = rank as usize;
         self.places.get(at).filter(|_| self.nodes.get(at) == Some(&self.me))
     }
 
-    /// The ranks on a node.
     pub(super) fn ranks_of(&self, node: NodeId) -> impl Iterator<Item = u32> {
         (0..).zip(&self.nodes).filter(move |(_, of)| **of == node).map(|(rank, _)| rank)
     }
 
-    /// The other nodes with ranks.
     pub(super) fn other_nodes(&self) -> Vec<NodeId> {
         let mut nodes = self.nodes.clone();
         nodes.sort_unstable();
@@ -209,7 +204,8 @@ impl RankWorld {
         nodes
     }
 
-    /// What these ranks here sent, in their order; pairs without messages are left out.
+    /// Returns the traffic from these local ranks, sorted by sender and receiver. Pairs without
+    /// messages are omitted.
     pub(super) fn traffic(&self, senders: Range<u32>) -> Vec<RankTraffic> {
         let rows = senders.filter_map(|from| Some((from, self.here(from)?.sent.get()?)));
         let pairs = rows.flat_map(|(from, row)| {
@@ -223,7 +219,7 @@ impl RankWorld {
         pairs.filter(|pair| pair.messages > 0).collect()
     }
 
-    /// Ranks that run here.
+    /// Returns the local ranks that have started and not exited.
     pub(super) fn running(&self) -> Vec<u32> {
         let gone = self.fate.lock().gone.clone();
         let ranks = self.ranks_of(self.me);
@@ -232,8 +228,8 @@ impl RankWorld {
         ranks.filter(|rank| taken(rank) && !gone.contains_key(rank)).collect()
     }
 
-    /// A message for a rank here: to the receive that takes it, or kept; an error is what prevents
-    /// that. `inbox` is that of the rank.
+    /// Delivers a message to a matching posted receive, or else enqueues it as unexpected. `inbox`
+    /// is that of the receiver. Gives the message back if the inbox is full.
     pub(super) fn arrive(
         self: &Arc<Self>,
         to: u32,
@@ -263,6 +259,7 @@ impl RankWorld {
         posted: PostedReceive,
         message: UnexpectedMessage,
     ) {
+        debug_assert!(posted.pattern.takes(&message.envelope), "delivered to the wrong receive");
         match message.body {
             MessageBody::Host(_) => self.copy(to, &posted, &message),
             MessageBody::Guest(_) => self.receive_local_rendezvous(to, posted, message),
@@ -272,7 +269,8 @@ impl RankWorld {
         }
     }
 
-    /// Copies the payload directly from the sender's memory. A large copy runs on the blocking pool.
+    /// Copies the payload directly from the sender's memory. A large copy runs on the blocking
+    /// pool.
     fn receive_local_rendezvous(
         self: &Arc<Self>,
         to: u32,
@@ -299,7 +297,7 @@ impl RankWorld {
         self.settle(to, message, sender);
     }
 
-    /// Tells the sender that its message was taken.
+    /// Notifies the local or remote sender that its message has been received.
     pub(super) fn settle(
         self: &Arc<Self>,
         to: u32,
@@ -315,7 +313,7 @@ impl RankWorld {
     }
 }
 
-/// Copies a message to where it goes, and completes its receive; returns what the sender hears.
+/// Copies a payload to its target and completes the receive. Returns the status for the sender.
 pub(super) fn complete(posted: &PostedReceive, message: &UnexpectedMessage) -> RequestStatus {
     let copied = copy::copy(&posted.target, &message.body);
     let (mut error, mut bytes, mut host) = (c::MPI_SUCCESS, 0, None);
@@ -328,6 +326,7 @@ pub(super) fn complete(posted: &PostedReceive, message: &UnexpectedMessage) -> R
             error = c::MPIX_ERR_PROC_FAILED;
         }
     }
+    debug_assert!(bytes <= posted.target.room(), "the copy overran the receive buffer");
     if error == c::MPI_SUCCESS && bytes < message.bytes() {
         error = c::MPI_ERR_TRUNCATE;
     }
@@ -335,7 +334,7 @@ pub(super) fn complete(posted: &PostedReceive, message: &UnexpectedMessage) -> R
     sender
 }
 
-/// Fails requests, and those that wait for the messages to be taken.
+/// Fails these receives, and the local sends that wait for these messages.
 pub(super) fn fail_all(posted: Vec<PostedReceive>, unexpected: Vec<UnexpectedMessage>, class: i32) {
     let receives = posted.into_iter().map(|posted| posted.request);
     let sends = unexpected.into_iter().filter_map(|message| message.request);

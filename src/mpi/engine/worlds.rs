@@ -1,6 +1,8 @@
-//! All worlds with ranks on this node. A world begins here with its first rank, or with the first
-//! message for it: the ranks of a job start at slightly different times. It is forgotten with its
-//! last rank.
+//! The table of worlds that have ranks on this node.
+//!
+//! A world is created when its first local rank starts, and removed when its last one exits. The
+//! ranks of a job start at slightly different times, so messages that arrive before their world
+//! exists are buffered.
 
 use std::any::Any;
 use std::collections::{HashMap, VecDeque};
@@ -28,22 +30,22 @@ use crate::wire::jobs::{JobAbort, SentTraffic};
 use crate::wire::mpi::{MAX_RANKS, MpiMessage, MpiPull, MpiTold, RankSeat, WorldId};
 use crate::wire::{MalformedMessage, decode};
 
-/// How long messages wait for the first rank of their world to start here, and a world for the
-/// rest of its ranks on this node once none runs.
+/// How long early messages wait for their world's first local rank. A world of this age is also
+/// removed if it has no running local rank.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// How long a world may be without a connection to a node that has ranks of it.
+/// How long a new world waits for a connection to each of its nodes.
 const UNSEEN: Duration = Duration::from_secs(10);
-/// How often that is looked at.
+/// How often those timeouts are checked.
 const LOOK: Duration = Duration::from_millis(500);
-/// Most worlds that messages wait for, and most bytes and messages for all of them.
+/// Limits on early messages: the number of worlds, and their total size.
 const MOST_EARLY_WORLDS: usize = 256;
 const MOST_EARLY_BYTES: usize = 64 << 20;
-/// What an early message counts beside its bytes.
+/// The bytes that an early message is charged in addition to its payload.
 const EARLY_COST: usize = 256;
-/// Worlds that are over of which something is still known.
+/// The number of finished worlds that are remembered.
 const MOST_OVER: usize = 256;
 
-/// The handle. Cheap to clone.
+/// The handle to this node's MPI engine. Cheap to clone.
 #[derive(Clone)]
 pub struct Worlds(Arc<WorldsInner>);
 
@@ -70,32 +72,30 @@ struct LiveWorld {
     since: Instant,
 }
 
-/// What came for a world that has not begun here.
+/// The messages for a world that has not started on this node.
 struct EarlyMessages {
     until: Instant,
     bytes: usize,
     messages: Vec<(Peer, MpiTold, Bytes)>,
 }
 
-/// A world that is over.
+/// What is remembered of a finished world.
 struct EndedWorld {
     id: WorldId,
     traffic: Vec<RankTraffic>,
     aborted: Option<(i32, String)>,
 }
 
-/// What a world's ranks on this node are.
+/// A world and its ranks that are running on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LocalWorld {
-    /// The job.
     pub world: WorldId,
-    /// Its ranks that run here.
     pub ranks: Vec<u32>,
 }
 
 impl Worlds {
-    /// Starts, and receives what other nodes say. To be called before [`Net::open`].
-    /// `workers` is how many ranks can run here at once.
+    /// Starts the engine and registers it for messages from other nodes. Call this before
+    /// [`Net::open`]. `workers` is the number of ranks that can run on this node at once.
     pub fn start(me: NodeId, net: &Net, workers: usize) -> Self {
         let control = net.runtime().clone();
         let inner = Arc::new_cyclic(|itself| WorldsInner {
@@ -113,13 +113,13 @@ impl Worlds {
         Self(inner)
     }
 
-    /// Stops: no world is looked after any more.
+    /// Stops watching for lost nodes and timeouts.
     pub fn stop(&self) {
         self.0.tasks.lock().drain(..).for_each(|task| task.abort());
     }
 
-    /// What the ranks on this node sent in the latest try at a job, by pairs; of one that is over
-    /// too, for a while.
+    /// Returns the traffic from this node's ranks in the latest attempt at a job, which may have
+    /// finished recently.
     pub fn traffic(&self, world: CallId) -> Vec<RankTraffic> {
         let latest = {
             let table = self.0.table.lock();
@@ -146,7 +146,6 @@ impl Worlds {
         live.traffic(senders)
     }
 
-    /// The ranks that run here.
     pub fn ranks(&self) -> Vec<LocalWorld> {
         let live: Vec<_> = {
             let table = self.0.table.lock();
@@ -157,7 +156,7 @@ impl Worlds {
         live.into_iter().map(running).collect()
     }
 
-    /// Why a job was aborted, as far as this node knows, and with which code.
+    /// Returns the exit code and the reason, if this node knows that the job was aborted.
     pub fn aborted(&self, world: WorldId) -> Option<(i32, String)> {
         let table = self.0.table.lock();
         if let Some(live) = table.live.get(&world) {
@@ -166,16 +165,7 @@ impl Worlds {
         table.over.iter().find(|over| over.id == world)?.aborted.clone()
     }
 
-    /// Ends a job on all nodes: for whoever started its ranks, and lost one before it began.
-    pub fn abort(&self, world: WorldId, code: i32, why: &str) {
-        let live = self.0.table.lock().live.get(&world).map(|live| live.world.clone());
-        if let Some(live) = live {
-            live.abort(code, why, None);
-            live.forget_if_over();
-        }
-    }
-
-    /// The way of a rank to the others.
+    /// Registers a rank that is starting on this node, and returns its endpoint.
     pub fn endpoint(
         &self,
         seat: &RankSeat,
@@ -184,27 +174,27 @@ impl Worlds {
         let bad = |why: &str| CallError::new(Errno::Inval, why);
         let ranks = u32::try_from(seat.nodes.len()).unwrap_or(u32::MAX);
         if ranks > MAX_RANKS {
-            return Err(bad("an MPI job has at most 4096 ranks"));
+            return Err(bad("an MPI job can have at most 4096 ranks"));
         }
         if seat.nodes.get(seat.rank as usize) != Some(&self.0.me) {
-            return Err(bad("the rank of the MPI job is not for this node"));
+            return Err(bad("the MPI rank is not assigned to this node"));
         }
         let world = self.world_of(seat)?;
         if world.nodes != seat.nodes {
-            return Err(bad("the ranks of the MPI job were told different nodes"));
+            return Err(bad("the ranks of the MPI job were given different node lists"));
         }
         let Some(place) = world.here(seat.rank) else {
-            return Err(bad("the rank of the MPI job is not for this node"));
+            return Err(bad("the MPI rank is not assigned to this node"));
         };
         if place.taken.swap(true, std::sync::atomic::Ordering::AcqRel) {
-            return Err(CallError::new(Errno::Exist, "the rank of the MPI job runs already"));
+            return Err(CallError::new(Errno::Exist, "the MPI rank is already running"));
         }
         place.control.get_or_init(|| control.clone());
         world.seated(control);
         Ok(RankEndpoint::new(world, seat.rank))
     }
 
-    /// The world of a seat; begins it, with what came for it before.
+    /// Returns a rank's world. For the first local rank, creates it and replays its early messages.
     fn world_of(&self, seat: &RankSeat) -> Result<Arc<RankWorld>, CallError> {
         let id = WorldId { world: seat.world, epoch: seat.epoch };
         let mut table = self.0.table.lock();
@@ -212,7 +202,10 @@ impl Worlds {
             return Ok(live.world.clone());
         }
         if table.is_over(id) {
-            return Err(CallError::new(Errno::Stale, "this try at the MPI job is over"));
+            return Err(CallError::new(
+                Errno::Stale,
+                "this attempt at the MPI job has already finished",
+            ));
         }
         let home: Weak<dyn WorldHome> = self.0.itself.clone();
         let (net, control) = (self.0.net.clone(), self.0.control.clone());
@@ -220,12 +213,12 @@ impl Worlds {
         let (me, nodes) = (self.0.me, seat.nodes.clone());
         let world =
             Arc::new(RankWorld::new(id, me, nodes, Some(remote), (control, self.0.workers)));
-        // While the table is locked, nothing that comes later is taken in.
+        // The table stays locked during the replay, so that no later message can overtake these.
         if let Some(early) = table.early.remove(&id) {
             table.early_bytes -= early.bytes;
             for (peer, what, body) in early.messages {
                 if let Err(error) = world.told(peer, what, body) {
-                    tracing::warn!(peer = %peer.node, %error, "an MPI message is passed over");
+                    tracing::warn!(peer = %peer.node, %error, "ignoring a malformed MPI message");
                 }
             }
         }
@@ -261,14 +254,15 @@ impl RankSpace for Worlds {
 
     fn aborted(&self, world: CallId, epoch: u32) -> Option<JobAbort> {
         let (code, why) = Self::aborted(self, WorldId { world, epoch })?;
-        // That of the engine itself, when a rank has failed.
+        // The engine uses this code when it aborts after a rank failure. It is not an exit code of
+        // the program.
         let code = Some(code).filter(|code| *code != c::MPIX_ERR_PROC_FAILED);
         Some(JobAbort { code, why })
     }
 }
 
 impl RankWorld {
-    /// Forgets the world if no rank is left on this node.
+    /// Removes the world from the table if it has no ranks left on this node.
     pub(super) fn forget_if_over(&self) {
         let Some(home) = self.remote.as_ref().and_then(|remote| remote.home.upgrade()) else {
             return;
@@ -281,7 +275,7 @@ impl RankWorld {
             };
             let mut here = self.ranks_of(self.me);
             match fate.aborted {
-                // Ranks that have not started by now will not.
+                // After an abort, do not wait for ranks that have not started.
                 Some(_) => here.all(|rank| fate.gone.contains_key(&rank) || !sits(&rank)),
                 None => here.all(|rank| fate.gone.contains_key(&rank)),
             }
@@ -309,20 +303,23 @@ impl WorldHome for WorldsInner {
 }
 
 impl WorldTable {
-    /// Whether this try at a job is over, or an older one than another.
+    /// Whether this attempt at a job has finished or been superseded.
     fn is_over(&self, id: WorldId) -> bool {
         let newer = |known: &WorldId| known.world == id.world && known.epoch > id.epoch;
         self.over.iter().any(|over| over.id == id || newer(&over.id)) || self.live.keys().any(newer)
     }
 
-    /// Keeps a message for a world that has not begun here.
+    /// Buffers a message for a world that has not started on this node.
     fn keep(&mut self, peer: Peer, message: MpiMessage, body: Bytes) {
         let cost = body.len() + EARLY_COST;
         let known = self.early.contains_key(&message.world);
         if self.early_bytes + cost > MOST_EARLY_BYTES
             || (!known && self.early.len() >= MOST_EARLY_WORLDS)
         {
-            tracing::warn!(peer = %peer.node, "too many messages for MPI jobs that have not begun here");
+            tracing::warn!(
+                peer = %peer.node,
+                "dropping a message for an MPI job that has not started here: the buffer is full"
+            );
             return;
         }
         let until = Instant::now() + PATIENCE;
@@ -334,10 +331,12 @@ impl WorldTable {
         self.early_bytes += cost;
     }
 
-    /// Takes out the worlds that did not begin in time, with whom that concerns.
+    /// Removes the early messages of worlds that did not start in time, and returns the nodes that
+    /// sent them.
     fn late(&mut self, now: Instant) -> Vec<(WorldId, Vec<NodeId>)> {
         let late: Vec<_> = self.early.extract_if(|_, early| early.until <= now).collect();
         self.early_bytes -= late.iter().map(|(_, early)| early.bytes).sum::<usize>();
+        debug_assert_eq!(self.early.is_empty(), self.early_bytes == 0, "early bytes were leaked");
         late.into_iter()
             .map(|(id, early)| {
                 let mut nodes: Vec<_> = early.messages.iter().map(|(peer, ..)| peer.node).collect();
@@ -353,14 +352,14 @@ impl Inbound for Worlds {
     fn message(&self, from: Peer, head: &[u8], body: Bytes) -> Result<(), MalformedMessage> {
         let message: MpiMessage = decode("MPI message", head)?;
         if body.len() > crate::wire::mpi::MAX_EAGER {
-            return Err(wrong("a short message that is long"));
+            return Err(wrong("the payload exceeds the eager limit"));
         }
         let world = {
             let mut table = self.0.table.lock();
             match table.live.get(&message.world) {
                 Some(live) => live.world.clone(),
                 None => {
-                    // Messages for a world that is over are dropped.
+                    // Messages for a finished world are dropped.
                     if !table.is_over(message.world) {
                         table.keep(from, message, body);
                     }
@@ -381,7 +380,7 @@ impl Inbound for Worlds {
     }
 }
 
-/// Follows which nodes are up, and the time.
+/// Checks for lost nodes and timeouts, periodically and whenever a peer's status changes.
 async fn watch(inner: Weak<WorldsInner>, net: Net) {
     let mut peers = net.peers();
     drop(net);
@@ -411,7 +410,7 @@ impl WorldsInner {
         for (world, nodes) in late {
             for node in nodes {
                 let message = MpiMessage { world, what: MpiTold::Absent };
-                // A node that is gone need not know.
+                // If this fails, the node is unreachable and detects that by itself.
                 let _ = self.net.send(node, ServiceId::Mpi, &message, Bytes::new());
             }
         }

@@ -1,4 +1,4 @@
-//! Ranks of several nodes.
+//! Messages between ranks on different nodes.
 
 use bytes::Bytes;
 use rand::rngs::StdRng;
@@ -10,7 +10,7 @@ use crate::mpi::engine::inbox::OVERHEAD;
 use crate::mpi::engine::remote_ranks::{MOST_KEPT, credit};
 use crate::mpi::engine::{RankTraffic, SendCompletion, SendTarget};
 
-/// Bytes that tell which they are.
+/// Returns a payload that is distinct for each `number`.
 fn bytes(number: usize, len: usize) -> Bytes {
     (0..len).map(|at| (at * 7 + number) as u8).collect::<Vec<_>>().into()
 }
@@ -53,7 +53,7 @@ async fn a_sender_waits_when_all_that_is_kept_for_it_is_full_and_goes_on_when_so
     let (from, to) = (&ranks[0].endpoint, &ranks[1].endpoint);
     let cost = 10_000 + OVERHEAD;
     let kept = (MOST_KEPT / cost) as usize;
-    // There, and here.
+    // The receiver's credit, plus the sender's buffer.
     let most = (credit(2) / cost) as usize + kept;
     let sent: Vec<_> = (0..most + 50)
         .map(|number| send(from, 1, 1, bytes(number, 10_000), SendCompletion::Standard))
@@ -68,7 +68,7 @@ async fn a_sender_waits_when_all_that_is_kept_for_it_is_full_and_goes_on_when_so
     for request in &sent {
         assert_eq!(end(request).await.error, c::MPI_SUCCESS);
     }
-    // All that was taken was returned, but for less than half: told before this answer.
+    // All but less than half of the credit has been returned before this acknowledgement arrives.
     let last = send(from, 1, 2, Bytes::new(), SendCompletion::Synchronous);
     got(&receive(to, Some(0), Some(2))).await;
     end(&last).await;
@@ -167,5 +167,5 @@ async fn a_world_is_forgotten_with_its_last_rank_but_for_its_traffic() {
     let again = here.endpoint(&seat(7, 1, 0, &on), &crate::instance::CallControl::new());
     assert_eq!(again.unwrap_err().code, crate::errno::Errno::Stale);
     assert_eq!(nodes[1].worlds.ranks()[0].ranks, [2], "there one still runs");
-    assert!(ranks[2].control.ended().is_none(), "ranks that end in order end no other");
+    assert!(ranks[2].control.ended().is_none(), "an orderly exit should not terminate other ranks");
 }

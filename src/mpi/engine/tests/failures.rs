@@ -1,9 +1,9 @@
-//! Ranks and nodes that are lost, jobs that are aborted, communicators that are revoked.
+//! Failed ranks, lost nodes, aborted jobs and revoked communicators.
 
 use bytes::Bytes;
 
 use super::harness::{
-    PATIENCE, SeatedRank, doubted, end, got, nodes, pattern, receive, seat, send, sit, sit_all,
+    EngineRank, PATIENCE, doubted, end, got, nodes, pattern, receive, seat, send, sit, sit_all,
 };
 use crate::errno::Errno;
 use crate::instance::EndReason;
@@ -12,13 +12,13 @@ use crate::mpi::engine::{Envelope, SendCompletion, SendPayload, SendTarget};
 
 const FAILED: i32 = c::MPIX_ERR_PROC_FAILED;
 
-/// Waits until a rank is told to end; what its record will say.
-async fn told(rank: &SeatedRank) -> crate::errno::CallError {
+/// Waits until a rank is terminated, and returns the error for its record.
+async fn told(rank: &EngineRank) -> crate::errno::CallError {
     let ended = std::future::poll_fn(|cx| match rank.control.poll_ended(cx) {
         Some(reason) => std::task::Poll::Ready(reason),
         None => std::task::Poll::Pending,
     });
-    let reason = tokio::time::timeout(PATIENCE, ended).await.expect("it is told to end");
+    let reason = tokio::time::timeout(PATIENCE, ended).await.expect("rank should be terminated");
     assert_eq!(reason, EndReason::JobAborted);
     rank.control.error(reason)
 }
@@ -153,7 +153,8 @@ async fn an_abort_ends_all_other_ranks_and_those_that_come_later() {
     let (zero, one) = (sit(&nodes, &seat(7, 1, 0, &on)), sit(&nodes, &seat(7, 1, 1, &on)));
     zero.endpoint.abort(3, "rank 0 called MPI_Abort with 3");
     let said = told(&one).await.detail;
-    assert_eq!(said, "rank 0 called MPI_Abort with 3; rank 1 waited in no call of MPI");
+    assert!(said.starts_with("rank 0 called MPI_Abort with 3"), "{said}");
+    assert!(said.ends_with(&crate::wire::jobs::waited(1, None)), "{said}");
     assert!(zero.control.ended().is_none(), "it ends by itself, with its own code");
     assert_eq!(one.endpoint.aborted().unwrap().0, 3);
     let late = sit(&nodes, &seat(7, 1, 2, &on));

@@ -1,4 +1,4 @@
-//! Nodes that are connected, and worlds on them.
+//! Connected nodes, and helpers to run ranks on them.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,17 +17,15 @@ use crate::mpi::engine::{
 use crate::net::{CertificateAuthority, Net, NetSetup, PeerSpec};
 use crate::wire::mpi::RankSeat;
 
-/// Longest wait for anything.
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A node.
 pub struct EngineNode {
     pub id: NodeId,
     pub net: Net,
     pub worlds: Worlds,
 }
 
-/// So many nodes, connected.
+/// Starts this many nodes and connects them.
 pub async fn nodes(count: u64) -> Vec<EngineNode> {
     let authority = CertificateAuthority::create(ClusterId::random()).unwrap();
     let nowhere = SocketAddr::from(([127, 0, 0, 1], 0));
@@ -55,37 +53,37 @@ pub async fn nodes(count: u64) -> Vec<EngineNode> {
     for one in &all {
         let mut peers = one.net.peers();
         let up = peers.wait_for(|table| table.values().all(|status| status.up.is_some()));
-        tokio::time::timeout(PATIENCE, up).await.expect("they connect").unwrap();
+        tokio::time::timeout(PATIENCE, up).await.expect("nodes should connect").unwrap();
     }
     all
 }
 
-/// A rank that sits.
-pub struct SeatedRank {
+/// A rank that has started.
+pub struct EngineRank {
     pub endpoint: Arc<RankEndpoint>,
     pub control: Arc<CallControl>,
 }
 
-/// The seat of a rank of a job whose ranks are on these nodes.
+/// Returns the assignment of a rank, in a job whose ranks are on these nodes.
 pub fn seat(world: u128, epoch: u32, rank: u32, on: &[u64]) -> RankSeat {
     let nodes = on.iter().map(|node| NodeId(*node)).collect();
     RankSeat { world: CallId(world), epoch, rank, nodes }
 }
 
-/// Seats a rank.
-pub fn sit(nodes: &[EngineNode], seat: &RankSeat) -> SeatedRank {
+/// Starts a rank.
+pub fn sit(nodes: &[EngineNode], seat: &RankSeat) -> EngineRank {
     let control = CallControl::new();
     let node = nodes.iter().find(|node| node.id == seat.nodes[seat.rank as usize]).unwrap();
     let endpoint = node.worlds.endpoint(seat, &control).unwrap();
-    SeatedRank { endpoint, control }
+    EngineRank { endpoint, control }
 }
 
-/// Seats all ranks of a job.
-pub fn sit_all(nodes: &[EngineNode], on: &[u64]) -> Vec<SeatedRank> {
+/// Starts all ranks of a job.
+pub fn sit_all(nodes: &[EngineNode], on: &[u64]) -> Vec<EngineRank> {
     (0..on.len() as u32).map(|rank| sit(nodes, &seat(7, 1, rank, on))).collect()
 }
 
-/// A message of the tests: its tag, and how many bytes of which number.
+/// Starts a send in context 0.
 pub fn send(
     from: &RankEndpoint,
     to: u32,
@@ -97,35 +95,36 @@ pub fn send(
     from.send(to, envelope, SendPayload::Host(bytes), mode)
 }
 
-/// What takes it.
+/// Returns a pattern in context 0.
 pub fn pattern(source: Option<u32>, tag: Option<i32>) -> MatchPattern {
     MatchPattern { context: 0, source, world_source: source, tag }
 }
 
-/// Begins to receive.
 pub fn receive(at: &RankEndpoint, source: Option<u32>, tag: Option<i32>) -> Arc<RankRequest> {
     at.receive(pattern(source, tag), SendTarget::Host(1 << 24))
 }
 
-/// Waits for its end.
+/// Waits for a request to complete.
 pub async fn end(request: &RankRequest) -> RequestStatus {
-    tokio::time::timeout(PATIENCE, request.done()).await.expect("it is complete in time")
+    tokio::time::timeout(PATIENCE, request.done()).await.expect("request should complete")
 }
 
-/// Waits for a good end; the bytes.
+/// Waits for a receive to succeed, and returns its payload.
 pub async fn got(request: &RankRequest) -> Bytes {
     let status = end(request).await;
     assert_eq!((status.error, status.cancelled), (c::MPI_SUCCESS, false));
     request.take_bytes().unwrap_or_default()
 }
 
-/// Waits until a receive is in doubt.
+/// Waits until a receive reports a pending failure.
 pub async fn doubted(request: &RankRequest) {
     let settled = std::future::poll_fn(|cx| match request.poll_settled(cx.waker()) {
         Some(status) => std::task::Poll::Ready(status),
         None => std::task::Poll::Pending,
     });
-    let status = tokio::time::timeout(PATIENCE, settled).await.expect("it is in doubt in time");
+    let status = tokio::time::timeout(PATIENCE, settled)
+        .await
+        .expect("receive should report a pending failure");
     assert_eq!(status.error, c::MPIX_ERR_PROC_FAILED_PENDING);
     assert!(request.is_in_doubt() && !request.is_done());
 }

@@ -1,4 +1,4 @@
-//! A peer that says what no honest one says.
+//! A peer that violates the protocol.
 
 use bytes::Bytes;
 
@@ -19,7 +19,7 @@ fn say(node: &EngineNode, to: &EngineNode, world: WorldId, what: MpiTold, body: 
     node.net.send(to.id, ServiceId::Mpi, &MpiMessage { world, what }, body).unwrap();
 }
 
-/// Whether the connection was ended for what was said.
+/// Whether the connection was closed because of a malformed message.
 async fn is_cut_off(node: &EngineNode, from: &EngineNode) -> bool {
     let mut peers = node.net.peers();
     let cut = peers.wait_for(|table| {
@@ -86,7 +86,7 @@ async fn what_an_honest_peer_may_say_too_late_is_passed_over() {
             say(liar, node, world(), what, Bytes::new());
         }
     }
-    // Of worlds that nobody knows; what is kept of them is bounded.
+    // Messages for unknown worlds, whose buffering is bounded.
     for world in 0..1_000 {
         let world = WorldId { world: CallId(1_000 + world), epoch: 0 };
         say(liar, node, world, MpiTold::Ask(route, MARK, 1, 1), Bytes::new());
@@ -116,10 +116,10 @@ async fn a_seat_that_is_none_is_refused() {
     let _zero = sit(&nodes, &seat(7, 1, 0, &[1, 1]));
     let control = crate::instance::CallControl::new();
     for (wrong, why) in [
-        (seat(7, 1, 0, &[1, 1]), "runs already"),
-        (seat(7, 1, 1, &[1, 1, 1]), "different nodes"),
-        (seat(7, 1, 1, &[1, 2]), "not for this node"),
-        (seat(7, 1, 5, &[1, 1]), "not for this node"),
+        (seat(7, 1, 0, &[1, 1]), "already running"),
+        (seat(7, 1, 1, &[1, 1, 1]), "different node lists"),
+        (seat(7, 1, 1, &[1, 2]), "not assigned to this node"),
+        (seat(7, 1, 5, &[1, 1]), "not assigned to this node"),
         (seat(8, 1, 0, &vec![1; 5_000]), "at most"),
     ] {
         let error = nodes[0].worlds.endpoint(&wrong, &control).unwrap_err();

@@ -1,4 +1,4 @@
-//! Ranks of one node.
+//! Messages between ranks on one node.
 
 use bytes::Bytes;
 use futures_util::FutureExt;

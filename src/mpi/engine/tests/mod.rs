@@ -1,4 +1,4 @@
-//! Worlds on one node, and on several over real connections.
+//! Tests of the engine, on one node and on several nodes with real connections.
 
 mod distributed;
 mod failures;
