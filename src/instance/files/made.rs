@@ -1,29 +1,29 @@
-//! What the host makes up: devices, and texts about the instance and its machine. Many programs do not ask
-//! whether there are any. Pure.
+//! Synthetic files: devices, and generated files that describe the instance and its machine. Many
+//! programs assume that these exist. This module performs no I/O.
 
-/// The memory that a program can have, in KiB.
+/// The maximum memory of a program, in KiB.
 const MOST: u64 = 4 << 20;
 
-/// A device, which is there whatever the files are.
+/// A device in `/dev`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeviceFile {
-    /// `/dev/null`: takes all and has nothing.
+    /// `/dev/null`.
     Null,
-    /// `/dev/zero`: zeros without end.
+    /// `/dev/zero`.
     Zero,
-    /// `/dev/full`: has no room.
+    /// `/dev/full`.
     Full,
     /// `/dev/urandom` and `/dev/random`.
     Random,
     /// `/dev/stdin`.
     Input,
-    /// `/dev/stdout`: the log, or the output.
+    /// `/dev/stdout`, which writes to the call's log or to its output.
     Stdout,
-    /// `/dev/stderr`: the log.
+    /// `/dev/stderr`, which writes to the call's log.
     Log,
 }
 
-/// A text about the instance or its machine.
+/// A read-only file whose contents are generated when it is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MadeText {
     /// `/proc/cpuinfo`.
@@ -50,26 +50,22 @@ pub enum MadeText {
     Hosts,
     /// `/etc/resolv.conf`.
     Names,
-    /// `/etc/localtime`: UTC.
+    /// `/etc/localtime`, which is always UTC.
     Zone,
 }
 
-/// What something that is made up is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MadeKind {
-    /// A folder.
     Folder,
-    /// A device.
     Device(DeviceFile),
-    /// A file that can be read.
     Text(MadeText),
 }
 
-/// Something that is made up, by its place in [`ENTRIES`].
+/// A synthetic file or directory, as an index into [`ENTRIES`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MadeEntry(u8);
 
-/// The folder of each, its name, and what it is. The first one stands for the root.
+/// The parent's index, the name and the kind of each entry. Entry 0 is the root.
 const ENTRIES: &[(u8, &str, MadeKind)] = &[
     (u8::MAX, "", MadeKind::Folder),
     (0, "dev", MadeKind::Folder),
@@ -100,59 +96,54 @@ const ENTRIES: &[(u8, &str, MadeKind)] = &[
 ];
 
 impl MadeEntry {
-    /// The root, for what is below it.
+    /// Used only to look up its children.
     pub const ROOT: Self = Self(0);
-    /// `/etc`, where files of the user's own go before these.
+    /// `/etc`, where a user's own files take precedence.
     pub const ETC: Self = Self(3);
 
     fn row(self) -> (u8, &'static str, MadeKind) {
-        ENTRIES.get(usize::from(self.0)).copied().unwrap_or((0, "", MadeKind::Folder))
+        ENTRIES[usize::from(self.0)]
     }
 
-    /// What it is.
     pub fn kind(self) -> MadeKind {
         self.row().2
     }
 
-    /// The folder that it is in; `None` for those in the root.
+    /// Returns the parent directory, or `None` if that is the root.
     pub fn parent(self) -> Option<Self> {
         let (parent, ..) = self.row();
         (parent != 0 && parent != u8::MAX).then_some(Self(parent))
     }
 
-    /// A number that no file has.
+    /// Returns an inode number that no real file has.
     pub fn number(self) -> u64 {
         1 << 62 | u64::from(self.0)
     }
 
-    /// What is in it, by their names.
     pub fn children(self) -> impl Iterator<Item = (&'static str, Self)> {
         let rows = (0..).zip(ENTRIES).filter(move |(_, (parent, ..))| *parent == self.0);
         rows.map(|(at, (_, name, _))| (*name, Self(at)))
     }
 
-    /// What has this name in it.
     pub fn child(self, name: &str) -> Option<Self> {
         self.children().find(|(own, _)| *own == name).map(|(_, entry)| entry)
     }
 }
 
-/// What the texts say.
+/// The values that synthetic files report.
 pub struct TextFacts<'a> {
-    /// Bytes of memory that the instance has.
+    /// The size of the instance's memory, in bytes.
     pub memory: u64,
-    /// How many threads it may run at once.
+    /// The number of threads that it may run concurrently.
     pub threads: u32,
-    /// Its user.
     pub user: &'a str,
-    /// Its arguments, its own name first.
+    /// The arguments, starting with the function's name.
     pub arguments: &'a [&'a str],
-    /// What its monotonic clock shows, in nanoseconds.
+    /// The monotonic clock, in nanoseconds.
     pub clock: u64,
 }
 
 impl MadeText {
-    /// What is in the file.
     pub fn text(self, of: &TextFacts<'_>) -> Vec<u8> {
         let used = of.memory >> 10;
         let text = match self {
@@ -189,13 +180,13 @@ impl MadeText {
     }
 }
 
-/// UTC as a file of time zones has it: one kind of time, and no changes.
+/// Returns a TZif file for UTC, with one local time type and no transitions.
 fn utc() -> Vec<u8> {
     let counts: [u32; 6] = [0, 0, 0, 0, 1, 4];
     let mut file = b"TZif\0".to_vec();
     file.extend([0; 15]);
     file.extend(counts.iter().flat_map(|count| count.to_be_bytes()));
-    // No seconds from UTC, no summer time, its name.
+    // The UTC offset, the DST flag and the index of the abbreviation are all zero.
     file.extend([0; 6]);
     file.extend(b"UTC\0");
     file

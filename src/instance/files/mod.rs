@@ -1,13 +1,13 @@
-//! The files that an instance sees: the tree of its user or of its job, memory for temporary ones, and what
-//! the host makes up.
+//! The file namespace of an instance: the file tree of its user or job, an in-memory `/tmp`, and
+//! synthetic files in `/dev`, `/proc` and `/etc`.
 //!
-//! | file | what it decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `source` | where the trees come from, and when |
-//! | `walk` | what a path stands for |
-//! | `space` | what is done to what a path stands for |
-//! | `made` | devices, and texts about the instance and its machine. Pure |
-//! | `ranks` | what a rank finds of the files of its job |
+//! | `source` | Mounting the trees on first use |
+//! | `walk` | Path resolution |
+//! | `space` | Operations on paths: open, create, remove, rename, link and list |
+//! | `made` | Devices, and generated files that describe the instance |
+//! | `ranks` | The files of an MPI rank |
 
 pub mod made;
 mod ranks;

@@ -1,5 +1,5 @@
-//! The files of a rank: those of its job, which all ranks share, or some that came with its input and that it gives
-//! back.
+//! The files of an MPI rank. A rank either shares the job's file tree with the other ranks, or has
+//! a private tree that is unpacked from its input and returned with its output.
 
 use std::sync::Arc;
 
@@ -10,21 +10,20 @@ use super::walk::PathManner;
 use crate::budget::ByteBudget;
 use crate::files::{FileError, JobFolder, JobInput, TreeListing, TreeMount};
 
-/// Most bytes that a rank's files may take beyond those that came with its job.
+/// The maximum size of a rank's in-memory files, not counting those supplied with its job.
 const MAX_BYTES: u64 = 1 << 30;
 
-/// The folder of a rank that has its job's files for itself.
+/// The in-memory file tree of a rank that does not share its job's files.
 pub struct RankFolder {
-    /// The folder.
     pub folder: JobFolder,
-    /// What was in its tree at the beginning.
+    /// The contents of the tree before the rank started.
     given: TreeListing,
-    /// Whoever started the job wants to hear what was removed, and an output beside files.
+    /// Whether the results also list removed files, and include the rank's own output.
     tells_all: bool,
 }
 
-/// What a rank finds that shares the files of its job with the others, and its environment. `None`: they came with
-/// its input.
+/// Mounts the job's shared tree for a rank. Returns the namespace and the environment, and replaces
+/// `input` with the rank's stdin. Returns `None` if the input carries the files itself.
 pub async fn shared(
     input: &mut Bytes,
     tree: Arc<TreeMount>,
@@ -38,7 +37,7 @@ pub async fn shared(
     let is_known = read.home.is_some();
     let folder = JobFolder::open(tree, read.home).await?;
     let space = match is_known {
-        // The user's folder may itself be in `/tmp`.
+        // The user's working directory may itself be under `/tmp`.
         true => FileSpace::new(folder, manner),
         false => FileSpace::with_scratch(folder, manner, ByteBudget::within(budget, MAX_BYTES)),
     };
@@ -46,13 +45,13 @@ pub async fn shared(
 }
 
 impl RankFolder {
-    /// Takes the files out of a rank's input, which becomes what it reads as stdin; and its environment, each
-    /// as `NAME=value`.
+    /// Unpacks the files in a rank's input, and replaces `input` with the rank's stdin. Also
+    /// returns the environment, as `NAME=value` strings.
     pub async fn of(
         input: &mut Bytes,
         budget: &Arc<ByteBudget>,
     ) -> Result<(Self, Vec<String>), FileError> {
-        // What is not a bundle, though it begins as one, is an input as any other.
+        // An input that starts like a bundle but is malformed is treated as plain input.
         let read = match JobInput::of(input) {
             Ok(read) => {
                 *input = read.stdin.clone();
@@ -66,8 +65,7 @@ impl RankFolder {
         Ok((Self { folder, given, tells_all: read.tells_all }, read.environment))
     }
 
-    /// What it gives back, as a bundle within so many bytes: what it did to the files, and the output that it
-    /// made by itself.
+    /// Returns a bundle of at most `max_bytes` with the rank's file changes and its own output.
     pub async fn results(&self, output: Bytes, most: u64) -> Result<Bytes, FileError> {
         let results = self.folder.results(&self.given, (output, self.tells_all), most).await;
         results.map(|results| results.output)

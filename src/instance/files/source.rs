@@ -1,5 +1,5 @@
-//! Where the files of an instance come from. A function that uses none costs nothing by them: the tree of its
-//! user is looked at when the first call needs it.
+//! Lazy mounting of an instance's files. The user's tree is not accessed until a host call needs
+//! it, so a function that uses no files pays nothing for them.
 
 use std::sync::Arc;
 
@@ -10,36 +10,31 @@ use crate::files::change::{Inode, NewEntry, ROOT, TreeChange};
 use crate::files::{FileError, FileTrees, JobFolder, TreeMount};
 use crate::id::Name;
 
-/// Most bytes that an instance's own memory may have in files.
+/// The maximum size of an instance's in-memory files.
 const MAX_BYTES: u64 = 1 << 30;
-/// Who may do what with the working directory, if it is made.
+/// The permissions of a working directory that has to be created.
 const FOLDER_MODE: u32 = 0o755;
 
-/// The files of a function.
+/// Everything needed to mount a function's files.
 #[derive(Clone)]
 pub struct FileSource {
-    /// Who has the user's; without, they are in memory.
+    /// Provides the user's tree. If `None`, the instance gets an in-memory tree.
     pub trees: Option<Arc<dyn FileTrees>>,
-    /// The user.
     pub user: Name,
-    /// The folder in which the function begins; empty for the root.
+    /// The initial working directory. Empty means the root.
     pub directory: String,
-    /// The node's memory for guests.
+    /// The node's guest memory budget.
     pub budget: Arc<ByteBudget>,
-    /// What the function means by a path.
     pub manner: PathManner,
 }
 
-/// The files of an instance, as far as it used any.
 pub enum InstanceFiles {
-    /// It did not yet.
     Unused(FileSource),
-    /// They are there.
     Ready(Arc<FileSpace>),
 }
 
 impl FileSource {
-    /// Brings them. A working directory that is not there is made.
+    /// Mounts the trees, and creates the working directory if it does not exist.
     pub async fn mount(&self) -> Result<Arc<FileSpace>, FileError> {
         let budget = ByteBudget::within(&self.budget, MAX_BYTES);
         let mount = match &self.trees {
@@ -52,7 +47,7 @@ impl FileSource {
         Ok(FileSpace::with_scratch(folder, self.manner, budget))
     }
 
-    /// The working directory as the function names it.
+    /// Returns the working directory as the function sees it.
     pub fn directory(&self) -> String {
         if self.manner != PathManner::Whole {
             return "/".to_owned();
@@ -63,7 +58,7 @@ impl FileSource {
     }
 }
 
-/// The folder with this path, made if it is not there.
+/// Returns the directory at `path`, creating missing components like `mkdir -p`.
 async fn folder_at(mount: &Arc<TreeMount>, path: &str) -> Result<Inode, FileError> {
     let mut at = ROOT;
     for name in path.split('/').filter(|part| !part.is_empty() && *part != ".") {
@@ -72,7 +67,7 @@ async fn folder_at(mount: &Arc<TreeMount>, path: &str) -> Result<Inode, FileErro
         let make = TreeChange::Make { folder: at, name: name.to_owned(), what, mode };
         at = match look() {
             Err(FileError::Missing) => match mount.change_one(make).await {
-                // Another call was faster.
+                // Another call created it concurrently.
                 Err(FileError::Exists) => look()?,
                 made => made?,
             },

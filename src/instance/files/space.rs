@@ -1,4 +1,4 @@
-//! What an instance does to its files.
+//! The file namespace of an instance, and the POSIX operations on it.
 
 use std::sync::Arc;
 
@@ -9,32 +9,29 @@ use crate::files::change::{Inode, NewEntry, ROOT, TreeChange};
 use crate::files::tree::EntryKind;
 use crate::files::{FileAbout, FileCopy, FileError, FileKind, FileWriter, JobFolder, TreeMount};
 
-/// Most files, folders and links of a tree that is in the instance's memory alone.
+/// The maximum number of entries in an in-memory tree.
 const MAX_PRIVATE: usize = 20_000;
-/// Who may do what with new files and folders.
+/// The permissions of new files and directories.
 const FILE_MODE: u32 = 0o644;
 const FOLDER_MODE: u32 = 0o755;
-/// How often a file is looked for that others make and remove at the same time.
+/// Bounds the retries of an `O_CREAT` open while others keep creating and removing the same file.
 const TRIES: usize = 10;
 
-/// The files that one instance sees.
+/// The files that are visible to one instance.
 pub struct FileSpace {
-    /// The tree of its user or its job, and the working directory in it.
+    /// The tree of the user or job, and the working directory in it.
     pub folder: JobFolder,
-    /// `/tmp`, if that is memory of the instance.
+    /// The instance's private in-memory `/tmp`, if it has one.
     pub(super) scratch: Option<Arc<TreeMount>>,
-    /// What it means by a path.
     pub(super) manner: PathManner,
 }
 
-/// An open file of one of the trees.
+/// An open regular file in one of the trees.
 #[derive(Clone)]
 pub struct SpaceFile {
-    /// Where it is.
     pub place: Place,
-    /// Its tree.
     pub mount: Arc<TreeMount>,
-    /// Its bytes.
+    /// This node's cache of the file's contents.
     pub copy: Arc<FileCopy>,
     /// Present if it is open for writing and other nodes can see it.
     pub writer: Option<Arc<FileWriter>>,
@@ -57,46 +54,43 @@ impl SpaceFile {
         self.check()
     }
 
-    /// Whether it still has a name. Data of a file without one need not outlive its descriptors.
+    /// Whether the file still has a name. The data of an unlinked file need not outlive its
+    /// descriptors.
     pub fn is_linked(&self) -> bool {
         self.mount.look(|tree| tree.is_linked(self.copy.number))
     }
 }
 
-/// What was opened by its path.
+/// The result of [`FileNamespace::open`].
 pub enum OpenedPath {
-    /// A file.
     File(SpaceFile),
-    /// A folder.
     Folder(Place),
-    /// What the host makes up.
     Made(MadeEntry),
 }
 
-/// How something is opened.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct OpenManner {
-    /// A link at the end of the path is followed.
+    /// Follow a symbolic link in the last component (the opposite of `O_NOFOLLOW`).
     pub follow: bool,
-    /// It is made if it is not there.
+    /// `O_CREAT`.
     pub create: bool,
-    /// It must not be there.
+    /// `O_EXCL`.
     pub exclusive: bool,
-    /// It must be a folder.
+    /// `O_DIRECTORY`.
     pub folder: bool,
-    /// What is in it goes.
+    /// `O_TRUNC`.
     pub truncate: bool,
-    /// It will be written.
+    /// `O_WRONLY` or `O_RDWR`.
     pub write: bool,
 }
 
 impl FileSpace {
-    /// With a folder that is ready; `/tmp` is that of its tree.
+    /// Creates a namespace in which `/tmp` is an ordinary directory of the tree.
     pub fn new(folder: JobFolder, manner: PathManner) -> Arc<Self> {
         Arc::new(Self { folder, scratch: None, manner })
     }
 
-    /// The same, but that `/tmp` is memory of the instance's own.
+    /// Creates a namespace with a private in-memory `/tmp`.
     pub fn with_scratch(
         folder: JobFolder,
         manner: PathManner,
@@ -105,7 +99,8 @@ impl FileSpace {
         Arc::new(Self { folder, scratch: Some(TreeMount::in_memory(budget)), manner })
     }
 
-    /// The tree that something is in, and its number there.
+    /// Returns the tree that contains an inode, and the inode's number in it. Fails for synthetic
+    /// entries.
     pub fn tree(&self, place: Place) -> Result<(&Arc<TreeMount>, Inode), FileError> {
         match place {
             Place::Own(number) => Ok((&self.folder.mount, number)),
@@ -116,23 +111,23 @@ impl FileSpace {
         }
     }
 
-    /// Whether the program was linked with the SDK, and so gets the errors of Linux where WASI has others.
+    /// Whether the program was linked with the SDK, and so expects Linux's errors where WASI's
+    /// differ.
     pub fn is_linux(&self) -> bool {
         self.manner == PathManner::Whole
     }
 
-    /// Brings what others did before.
+    /// Makes visible all changes to the tree that were acknowledged before this call.
     pub async fn refresh(&self) -> Result<(), FileError> {
         self.folder.mount.refresh().await
     }
 
-    /// What is known of an entry of a tree.
     pub fn about(&self, place: Place) -> Result<FileAbout, FileError> {
         let (mount, number) = self.tree(place)?;
         mount.about(number)
     }
 
-    /// Opens or makes what has this path.
+    /// Opens or creates `path`, like `openat`.
     pub async fn open(
         &self,
         start: PathStart,
@@ -162,7 +157,7 @@ impl FileSpace {
                 return Err(FileError::IsFolder);
             }
             match self.make(&found, NewEntry::File).await {
-                // Somebody else made it meanwhile.
+                // Someone else created it after the lookup, so look it up again.
                 Err(FileError::Exists) if !is_new => {}
                 made => return self.file(made?, how.write).map(OpenedPath::File),
             }
@@ -184,7 +179,7 @@ impl FileSpace {
             FileKind::Link if how.folder && self.is_linux() => Err(FileError::NoFolder),
             FileKind::Link => Err(FileError::Loop),
             FileKind::Folder if changes => Err(FileError::IsFolder),
-            // Who reads it would take what went with the job for all that is there.
+            // Only some of its entries were uploaded with the job, so a listing would mislead.
             FileKind::Folder if self.is_partial(there) => Err(FileError::Outside),
             FileKind::Folder => Ok(OpenedPath::Folder(there)),
             FileKind::File if how.folder => Err(FileError::NoFolder),
@@ -206,7 +201,7 @@ impl FileSpace {
         Ok(SpaceFile { place, mount: mount.clone(), copy, writer })
     }
 
-    /// Makes something where nothing is.
+    /// Creates an entry at a path that did not exist when it was resolved.
     pub async fn make(&self, found: &FoundPlace, what: NewEntry) -> Result<Place, FileError> {
         let (mount, folder) = self.room(found)?;
         let mode = if what == NewEntry::Folder { FOLDER_MODE } else { FILE_MODE };
@@ -218,18 +213,18 @@ impl FileSpace {
         })
     }
 
-    /// Makes a folder, or a link: what `found` names must not be there.
+    /// Creates a directory or a symbolic link. Fails if the path exists.
     pub async fn make_new(&self, found: &FoundPlace, what: NewEntry) -> Result<(), FileError> {
         match found.is_free() {
             false => return Err(FileError::Exists),
-            // Only a folder's name may end with a slash.
+            // Only the path of a directory may end with a slash.
             true if found.is_folder && what != NewEntry::Folder => return Err(FileError::Missing),
             true => {}
         }
         self.make(found, what).await.map(drop)
     }
 
-    /// The tree and the folder in which something new is made.
+    /// Returns the tree and the directory in which to create an entry, if one may be created there.
     fn room(&self, found: &FoundPlace) -> Result<(&Arc<TreeMount>, Inode), FileError> {
         let (mount, folder) = match self.tree(found.folder) {
             Err(FileError::Denied) => return Err(FileError::Outside),
@@ -241,7 +236,8 @@ impl FileSpace {
         Ok((mount, folder))
     }
 
-    /// Removes a name, or an empty folder. Who has the file open reads and writes it still.
+    /// Unlinks a file or removes an empty directory. Open descriptors can still read and write the
+    /// file.
     pub async fn remove(&self, found: &FoundPlace, is_folder: bool) -> Result<(), FileError> {
         let (there, (mount, folder)) = (found.there()?, self.tree(found.folder)?);
         if found.name.is_empty() {
@@ -250,7 +246,7 @@ impl FileSpace {
         if found.is_folder {
             self.is_folder(there)?;
         }
-        // What is made up, and `/tmp`, stay.
+        // Synthetic entries and the `/tmp` mount point cannot be removed.
         if !matches!((found.folder, there), (Place::Own(_), Place::Own(_)))
             && !matches!((found.folder, there), (Place::Scratch(_), Place::Scratch(_)))
         {
@@ -260,7 +256,8 @@ impl FileSpace {
         mount.change_one(TreeChange::Remove { folder, name, is_folder }).await.map(drop)
     }
 
-    /// Gives an entry another name, in place of what has that. `None`: it would be in another tree.
+    /// Renames an entry, replacing any existing target. Returns `None` if the target is in another
+    /// tree (`EXDEV`).
     pub async fn rename(
         &self,
         from: &FoundPlace,
@@ -288,7 +285,7 @@ impl FileSpace {
         Some(publish(mount, moved, change).await)
     }
 
-    /// Gives a file one more name. `None`: it would be in another tree.
+    /// Creates a hard link. Returns `None` if the link would be in another tree (`EXDEV`).
     pub async fn link(&self, file: Place, to: &FoundPlace) -> Option<Result<(), FileError>> {
         let step = || match to.is_free() {
             false => Err(FileError::Exists),
@@ -306,7 +303,7 @@ impl FileSpace {
         Some(publish(mount, file, change).await)
     }
 
-    /// Sets when something was read and written last, in nanoseconds since 1970.
+    /// Sets the access and modification times, in nanoseconds since the Unix epoch.
     pub async fn set_times(
         &self,
         place: Place,
@@ -317,8 +314,8 @@ impl FileSpace {
         mount.set_times(number, (accessed, modified)).await
     }
 
-    /// Names in a folder behind a place in its order, as long as `take` wants more: the place of each, its name,
-    /// its number, what it is.
+    /// Visits the entries of a directory that follow position `after`, until `visit` returns
+    /// `false`. It receives each entry's position, name, inode number and kind.
     pub fn list(
         &self,
         folder: Place,
@@ -351,7 +348,8 @@ impl FileSpace {
         })
     }
 
-    /// The working directory as the program names it: where its libc begins, unless that begins in `/`.
+    /// Returns the working directory as the program sees it, which is `/` unless it uses absolute
+    /// paths.
     pub fn directory(&self) -> String {
         if self.manner != PathManner::Whole {
             return "/".to_owned();
@@ -362,7 +360,8 @@ impl FileSpace {
     }
 }
 
-/// Gives an entry a new name. Whoever finds it under that name also finds what was written before.
+/// Flushes an entry and then applies a rename or link, so that anyone who finds the new name also
+/// sees the data written before.
 async fn publish(
     mount: &Arc<TreeMount>,
     entry: Inode,

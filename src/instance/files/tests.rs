@@ -1,4 +1,4 @@
-//! Trees of files as instances see them.
+//! Tests of the file namespace, over in-memory trees.
 
 use std::sync::Arc;
 
@@ -16,9 +16,9 @@ use crate::files::change::{NewEntry, ROOT};
 use crate::id::Name;
 use crate::wire::bundle;
 
-/// What a tree in memory does is done at once.
+/// Operations on an in-memory tree complete without waiting.
 fn now<T>(does: impl Future<Output = T>) -> T {
-    does.now_or_never().expect("it does not wait")
+    does.now_or_never().expect("an in-memory operation should not wait")
 }
 
 fn files(manner: PathManner, directory: &str) -> Arc<FileSpace> {
@@ -140,7 +140,7 @@ fn slashes_links_and_names_mean_what_posix_says() {
     ] {
         assert_eq!(result, Err(error));
     }
-    // A file is made where a link leads.
+    // Opening a dangling link creates its target.
     let how = OpenManner { create: true, follow: true, write: true, ..OpenManner::default() };
     open(&files, "away", how).unwrap();
     assert_eq!(text(&files, "l/new").unwrap(), b"");
@@ -164,7 +164,7 @@ fn programs_that_know_no_working_directory_see_nothing_else() {
     assert_eq!(files.directory(), "/");
 }
 
-/// The folder of a rank to which these files were given, beside an output.
+/// Returns the private files of a rank whose input contains a few files.
 fn rank(home: &[&str]) -> (RankFolder, Arc<FileSpace>) {
     let mut input = bundle::MAGIC.to_vec();
     if !home.is_empty() {
@@ -208,7 +208,7 @@ fn what_a_rank_wrote_comes_back_and_what_was_given_does_not() {
     let due = [("empty", ""), ("moved", "given"), ("result", "42")];
     assert_eq!(back(&folder, b"", 1 << 20), pairs(&due));
     let left = (bundle::LEFT_OUT, "empty\nmoved\nresult\n");
-    assert_eq!(back(&folder, b"", 1000), pairs(&[left]), "they are named");
+    assert_eq!(back(&folder, b"", 1000), pairs(&[left]), "omitted files should be listed");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! What a path stands for, in all the trees that an instance sees.
+//! Path resolution across all the trees in an instance's namespace.
 
 use std::sync::Arc;
 
@@ -8,45 +8,44 @@ use crate::files::change::{Inode, ROOT};
 use crate::files::tree::{EntryKind, MAX_NAME};
 use crate::files::{FileError, MAX_PATH};
 
-/// Links that are followed for one path.
+/// The maximum number of symbolic links followed in one path, as on Linux.
 const MAX_LINKS: usize = 40;
 
-/// A file, a folder or a link that an instance can name.
+/// Identifies a file, directory or symbolic link in an instance's namespace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Place {
-    /// In the tree of its user or its job.
+    /// In the tree of the user or job.
     Own(Inode),
-    /// In memory of its own.
+    /// In the instance's private `/tmp`.
     Scratch(Inode),
-    /// Made up by the host.
     Made(MadeEntry),
 }
 
-/// What a program means by a path of the first folder that it has, which it takes for `/`.
+/// How to interpret a path relative to the preopened directory, which the program sees as `/`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PathManner {
-    /// A whole path: its libc begins in the working directory.
+    /// It is relative to the root of the tree, because the program's libc prepends the working
+    /// directory.
     Whole,
-    /// One in the working directory, or a whole one that lost its slash: earlier SDKs made such programs.
+    /// It is either relative to the working directory, or an absolute path that lost its leading
+    /// slash. MPI programs built with earlier SDKs behave this way.
     Either,
-    /// One in the working directory, which is all that it sees. As WASI has it, no path leads out of the
-    /// folder from which it begins.
+    /// It is relative to the working directory, and nothing else is visible. As WASI specifies, a
+    /// path cannot escape from the directory in which it starts.
     Confined,
 }
 
-/// Where a path begins: in the first folder, or in one that was opened.
+/// The open directory to which a path is relative, or `None` for the preopened directory.
 pub type PathStart = Option<Place>;
 
-/// What a path stands for: a name in a folder, and what has it.
+/// A resolved path: a name in a parent directory, and the entry with that name if it exists.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundPlace {
-    /// The folder.
     pub folder: Place,
-    /// The name in it; empty when the path is that of a folder by itself, as `/` and `..` are.
+    /// The last component. Empty if the path refers to `parent` itself, as `/` and `..` do.
     pub name: String,
-    /// What is there, if something is.
     pub entry: Option<Place>,
-    /// The path ends with a slash: it means a folder.
+    /// If set, the path must refer to a directory.
     pub is_folder: bool,
 }
 
@@ -55,7 +54,8 @@ impl FoundPlace {
         Self { folder, name: String::new(), entry: Some(folder), is_folder }
     }
 
-    /// Whether something can be made there. The host's own files in `/etc` give way to a user's.
+    /// Whether an entry can be created at this path. A user may shadow `/etc` and its synthetic
+    /// files.
     pub fn is_free(&self) -> bool {
         match (self.folder, self.entry) {
             (_, None) => true,
@@ -66,14 +66,15 @@ impl FoundPlace {
         }
     }
 
-    /// What is there.
+    /// Returns the entry, or fails if it does not exist.
     pub fn there(&self) -> Result<Place, FileError> {
         self.entry.ok_or(FileError::Missing)
     }
 }
 
 impl FileSpace {
-    /// Finds what a path means; with `follow`, where a link at its end leads.
+    /// Resolves a path. A symbolic link in the last component is followed if `follow` is set or the
+    /// path ends with a slash.
     pub fn find(
         &self,
         start: PathStart,
@@ -92,7 +93,7 @@ impl FileSpace {
         let (mut text, mut next, mut links) = (path.to_owned(), 0, 0);
         let mut found = FoundPlace::itself(at, is_folder);
         loop {
-            let rest = text.get(next..).unwrap_or_default();
+            let rest = &text[next..];
             let skipped = rest.len() - rest.trim_start_matches('/').len();
             let part = rest.trim_start_matches('/').split('/').next().unwrap_or_default();
             let behind = next + skipped + part.len();
@@ -109,7 +110,7 @@ impl FileSpace {
                 return Err(FileError::NameTooLong);
             }
             let entry = self.child(at, part)?;
-            let rest = text.get(behind..).unwrap_or_default();
+            let rest = &text[behind..];
             let is_last = rest.bytes().all(|byte| byte == b'/');
             let Some(there) = entry else {
                 self.is_known(at, part)?;
@@ -141,7 +142,8 @@ impl FileSpace {
         }
     }
 
-    /// Finds the name that a path ends with, whatever has it: to be made, removed or given to another.
+    /// Resolves a path that is to be created, removed or renamed. The last component is never
+    /// followed, even with a trailing slash.
     pub fn find_name(&self, start: PathStart, path: &str) -> Result<FoundPlace, FileError> {
         let bare = path.trim_end_matches('/');
         if bare.is_empty() {
@@ -151,7 +153,7 @@ impl FileSpace {
         Ok(FoundPlace { is_folder: bare.len() < path.len(), ..found })
     }
 
-    /// The root, which whole paths and links begin with.
+    /// Returns the directory in which absolute paths and link targets start.
     fn top(&self) -> Result<Place, FileError> {
         match self.manner {
             PathManner::Confined => Err(FileError::Denied),
@@ -159,7 +161,7 @@ impl FileSpace {
         }
     }
 
-    /// Where a path begins that is one of the first folder.
+    /// Returns the directory in which a path relative to the preopened directory starts.
     fn first(&self, path: &str) -> Place {
         let folder = self.folder.folder;
         let is_there = |path: &str| {
@@ -176,7 +178,7 @@ impl FileSpace {
         }
     }
 
-    /// The folder above one, or that itself at the root.
+    /// Resolves `..`. The root is its own parent.
     fn above(&self, at: Place, start: Place) -> Result<Place, FileError> {
         if self.manner == PathManner::Confined && at == start {
             return Err(FileError::Denied);
@@ -195,7 +197,7 @@ impl FileSpace {
         }
     }
 
-    /// This, if it is a folder.
+    /// Returns the inode, or fails if it is not a directory.
     pub fn is_folder(&self, at: Place) -> Result<Place, FileError> {
         match at {
             Place::Made(entry) if entry.kind() != MadeKind::Folder => Err(FileError::NoFolder),
@@ -207,7 +209,7 @@ impl FileSpace {
         }
     }
 
-    /// What has this name in a folder.
+    /// Looks up one name in a directory.
     fn child(&self, at: Place, name: &str) -> Result<Option<Place>, FileError> {
         let made = |folder: MadeEntry| folder.child(name).map(Place::Made);
         match at {
@@ -228,7 +230,7 @@ impl FileSpace {
                 }
                 Ok(match number {
                     ROOT => made(MadeEntry::ROOT).filter(|_| name == "etc"),
-                    // A user's own files there go before these.
+                    // The user's `/etc` has no such file, so fall back to the synthetic one.
                     _ if tree.child(ROOT, "etc") == Ok(number) => made(MadeEntry::ETC),
                     _ => None,
                 })
@@ -236,7 +238,7 @@ impl FileSpace {
         }
     }
 
-    /// Where a link leads; `None` for what is not one.
+    /// Returns the target of a symbolic link, or `None` for any other entry.
     pub fn target(&self, at: Place) -> Result<Option<Arc<str>>, FileError> {
         if let Place::Made(_) = at {
             return Ok(None);
@@ -248,8 +250,8 @@ impl FileSpace {
         })
     }
 
-    /// Of folders of the user's machine outside of that of a job only a part may be here: what is missing there
-    /// is not known to be missing.
+    /// Fails if a missing name might exist on the user's machine. Directories outside a job's
+    /// working directory are uploaded only in part.
     fn is_known(&self, at: Place, name: &str) -> Result<(), FileError> {
         let (Some(home), Place::Own(number)) = (&self.folder.home, at) else { return Ok(()) };
         let folder = self.folder.mount.look(|tree| tree.path_of(ROOT, number))?;
@@ -259,7 +261,7 @@ impl FileSpace {
         }
     }
 
-    /// Whether a folder lacks some of what it has on the user's machine.
+    /// Whether a directory was uploaded only in part from the user's machine.
     pub fn is_partial(&self, at: Place) -> bool {
         let (Some(home), Place::Own(number)) = (&self.folder.home, at) else { return false };
         let path = self.folder.mount.look(|tree| tree.path_of(ROOT, number));

@@ -1,4 +1,4 @@
-//! Imports of module `faasm`: input, output, chaining.
+//! Imports of module `faasm` for input, output and chained calls.
 
 use std::time::Duration;
 
@@ -11,14 +11,13 @@ use crate::errno::{CallError, Errno};
 use crate::id::MAX_NAME_LEN;
 use crate::instance::{ChainTarget, GuestStop, GuestThread, InstanceState};
 
-/// Largest input of a chained call, in bytes; it travels with the call.
+/// The maximum input of a chained call, in bytes. The input is sent with the call.
 pub const MAX_INPUT: u32 = 256 << 20;
-/// Most calls waited for at once: as many as one call may chain.
+/// The maximum number of handles in one `await_any`, which is as many calls as one call may chain.
 const MAX_AWAITED: u32 = 100_000;
 
 type CallCode = wasmtime::Result<i32>;
 
-/// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {
         sync "input_size"() -> i32 => Ok(size(caller.data().call.input.len()));
@@ -73,13 +72,13 @@ fn error_read(mut caller: Caller<'_, InstanceState>, call: u32, at: u32, len: u3
     Ok(size(count))
 }
 
-/// Copies the input, at most `len` bytes; gives their number.
+/// Copies up to `len` bytes of the input to the guest, and returns the number copied.
 pub async fn input_read(caller: &mut Caller<'_, InstanceState>, at: u32, len: u32) -> CallCode {
     let input = caller.data().call.input.clone();
     copy_out(caller, &input, at, len).await
 }
 
-/// Sets the output. Past the function's limit the call is over.
+/// Replaces the call's output. The call fails if the output exceeds the function's limit.
 pub async fn output_write(
     caller: &mut Caller<'_, InstanceState>,
     at: u32,
@@ -89,8 +88,8 @@ pub async fn output_write(
     let state = caller.data_mut();
     if u64::from(len) > state.limits.output {
         let detail = format!(
-            "an output of {len} bytes passes the function's limit of {}; raise it at upload with \
-             --output",
+            "output of {len} bytes exceeds the function's limit of {} bytes; raise it with \
+             --output when uploading",
             state.limits.output
         );
         return Err(stop(CallError::new(Errno::Limit, detail)));
@@ -107,7 +106,7 @@ pub async fn output_write(
     Ok(Ok(0))
 }
 
-/// Chains a function of the same user.
+/// Chains a call to another function of the same user.
 pub async fn chain_name(
     caller: &mut Caller<'_, InstanceState>,
     name: &[u8],
@@ -118,7 +117,7 @@ pub async fn chain_name(
     chain(caller, ChainTarget::Name(name), input, len).await
 }
 
-/// Chains a call with this input; gives its handle.
+/// Chains a call and returns its handle.
 pub async fn chain(
     caller: &mut Caller<'_, InstanceState>,
     target: ChainTarget<'_>,
@@ -143,8 +142,8 @@ pub async fn chain(
     })
 }
 
-/// Whether the caller's own table has a function to chain at this index. One that was added after
-/// the start passes here and is refused in the new instance, which does not have it.
+/// Whether the caller's table has a function of the right type at `index`. An entry that was added
+/// at run time passes this check, but is rejected by the new instance, which does not have it.
 fn is_entry(caller: &mut Caller<'_, InstanceState>, index: u32) -> bool {
     let table = guest::export(caller, "__indirect_function_table").and_then(Extern::into_table);
     let entry = table.and_then(|table| table.get(&mut *caller, u64::from(index)));
@@ -152,11 +151,12 @@ fn is_entry(caller: &mut Caller<'_, InstanceState>, index: u32) -> bool {
     function.typed::<(), i32>(&*caller).is_ok()
 }
 
-/// Waits for a child: its result, or an errno. Negative `ms` waits until the tree's deadline.
+/// Waits for a child, and returns its result or an error code. A negative `ms` waits until the call
+/// tree's deadline.
 pub async fn wait(caller: &mut Caller<'_, InstanceState>, call: u32, ms: i64) -> i32 {
     let (host, limit) = (caller.data().host.clone(), limit(ms));
     let wait = host.wait(call, limit);
-    // A wait with a limit ends, whatever the child waits for.
+    // A wait with a timeout cannot deadlock, so it is not reported to the lock manager.
     let ended = match limit {
         None => awaiting(caller, call, wait).await,
         Some(_) => waiting(caller, wait).await,
@@ -167,7 +167,7 @@ pub async fn wait(caller: &mut Caller<'_, InstanceState>, call: u32, ms: i64) ->
     }
 }
 
-/// The caller's log says which child failed, and how, unless that was wanted.
+/// Records a child's failure in the caller's log, unless the child was cancelled.
 fn failed(caller: &mut Caller<'_, InstanceState>, child: u32, error: Errno) -> Errno {
     if error != Errno::Cancelled {
         caller.data_mut().note_failure(child);
@@ -175,8 +175,8 @@ fn failed(caller: &mut Caller<'_, InstanceState>, child: u32, error: Errno) -> E
     error
 }
 
-/// The output of a child, waiting for its end. The last one is kept, so that it can be read in
-/// pieces.
+/// Waits for a child and returns its output. The last output is cached, so that the guest can query
+/// its size and then read it.
 pub async fn output(caller: &mut Caller<'_, InstanceState>, call: u32) -> Result<Bytes, Errno> {
     if let Some((kept, bytes)) = &caller.data().fetched
         && *kept == call
@@ -190,14 +190,14 @@ pub async fn output(caller: &mut Caller<'_, InstanceState>, call: u32) -> Result
     Ok(bytes)
 }
 
-/// Waits for a child. The node's locks hear of it: a child that wants one of this call's, or of a call
-/// that awaits this one, would wait for ever.
+/// Waits for a child, and reports the wait to the node's lock manager for deadlock detection.
+/// Otherwise, a child that requests a lock held by a waiting ancestor would block forever.
 async fn awaiting<T>(
     caller: &mut Caller<'_, InstanceState>,
     child: u32,
     wait: impl Future<Output = T>,
 ) -> T {
-    // Another thread may give the lock back.
+    // With other threads running there is no deadlock, because one of them may release the lock.
     let is_alone = caller.data().thread.as_ref().is_none_or(GuestThread::is_alone);
     let known = caller.data().host.child_id(child).filter(|_| is_alone);
     let state = caller.data_mut().views.host().ok().filter(|_| known.is_some()).cloned();
@@ -211,8 +211,10 @@ async fn awaiting<T>(
     done
 }
 
-/// Polls a wait; when it does wait, the call's turn goes to others and its pace starts anew. Other threads
-/// have the call's resources meanwhile.
+/// Awaits a future. If it is not ready at once, the call gives up its turn among long-running calls
+/// and its compute accounting restarts. Its other threads can use the call's resources meanwhile.
+///
+/// Unlike [`block`](super::waits::block), this does not itself release the run permit.
 pub async fn waiting<T>(
     caller: &mut Caller<'_, InstanceState>,
     wait: impl Future<Output = T>,
@@ -229,7 +231,7 @@ pub async fn waiting<T>(
     done
 }
 
-/// Ends the guest with this error.
+/// Returns a trap that fails the call with `error`.
 pub fn stop(error: CallError) -> wasmtime::Error {
     wasmtime::Error::new(GuestStop::Fail(error))
 }

@@ -1,4 +1,5 @@
-//! Imports of module `faasm` about open files, which WASI lacks: versions, parts that are written all at once, modes.
+//! Imports of module `faasm` for file operations that WASI lacks: versions, atomic conditional
+//! writes and permissions.
 
 use bytes::Bytes;
 use wasmtime::{Caller, Linker};
@@ -12,12 +13,11 @@ use crate::files::{FileError, MAX_PATCH};
 use crate::instance::InstanceState;
 use crate::instance::files::SpaceFile;
 
-/// Size of a part in the guest's list: where it goes, its length, its address.
+/// The size of a `struct faasm_part`: a file offset, a length and a guest address.
 const PART: u32 = 16;
-/// Most bytes of all parts: they are in the host's memory meanwhile.
+/// The maximum size of one conditional write, all of which is buffered in host memory.
 const MAX_BYTES: u64 = 256 << 20;
 
-/// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {
         async "file_version"(fd: u32) -> i64 => {
@@ -38,7 +38,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-/// Notes who may do what with a file. Of folders, streams and devices nobody asks it.
+/// Sets a file's permission bits. This does nothing for directories, streams and devices.
 async fn set_mode(caller: &mut Caller<'_, InstanceState>, fd: u32, mode: u32) -> WasiResult<()> {
     let open = wasi::of(caller).table.get(fd)?;
     let Some(SpaceFile { mount, copy, .. }) = open.file() else { return Ok(()) };
@@ -52,7 +52,7 @@ fn file(caller: &mut Caller<'_, InstanceState>, fd: u32) -> WasiResult<SpaceFile
     open.file().cloned().ok_or(WasiFailure::Errno(errno::INVAL))
 }
 
-/// A version, or the error that a function sees.
+/// Converts a result to the guest's representation: the version, or a negative error code.
 fn long(version: Result<u64, FileError>) -> i64 {
     let error = match version {
         Ok(version) => return i64::try_from(version).unwrap_or(i64::MAX),
@@ -67,7 +67,7 @@ fn long(version: Result<u64, FileError>) -> i64 {
     i64::from(error.code())
 }
 
-/// The parts that a guest's list names; `None` if they are too many.
+/// Reads the parts of a conditional write. Returns `None` if they are too many or too large.
 async fn read_parts(
     caller: &mut Caller<'_, InstanceState>,
     at: u32,

@@ -1,17 +1,17 @@
-//! Reading and writing guest memory: bounds first, then raw copies. Never a reference into it:
-//! others may write there at the same time (threads, pins, shared regions).
+//! Access to guest memory, by a bounds check followed by a raw copy. No Rust reference into guest
+//! memory is ever created, because threads, pins and shared regions may write to it concurrently.
 
 use wasmtime::{AsContextMut, Caller, Extern, Memory, Trap};
 
 use crate::coop::yield_now;
 use crate::instance::InstanceState;
 
-/// Bytes copied before the others of this worker have their turn: some 50 µs.
+/// The bytes copied between yields to the worker's other tasks, about 50 µs of work.
 const PIECE: usize = 512 << 10;
-/// Longest C string read, in bytes, without its NUL.
+/// The maximum length of a C string, in bytes, excluding its NUL.
 pub const MAX_STRING: usize = 4096;
 
-/// A range of guest memory that was checked against its size.
+/// A bounds-checked range of guest memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct GuestSpan {
     start: usize,
@@ -19,7 +19,7 @@ struct GuestSpan {
 }
 
 impl GuestSpan {
-    /// Takes the range if it is within `size` bytes.
+    /// Fails unless the range lies within the first `size` bytes.
     fn check(at: u32, len: u32, size: usize) -> Result<Self, Trap> {
         let start = at as usize;
         let len = len as usize;
@@ -30,7 +30,7 @@ impl GuestSpan {
     }
 }
 
-/// Where the instance's memory is, and how large it is now. It neither moves nor shrinks.
+/// The address and current size of an instance's memory, which never moves or shrinks.
 #[derive(Debug, Clone, Copy)]
 pub struct GuestMemory {
     base: usize,
@@ -39,13 +39,12 @@ pub struct GuestMemory {
 }
 
 impl GuestMemory {
-    /// Its first byte.
     pub fn base(self) -> *mut u8 {
         self.base as *mut u8
     }
 }
 
-/// The instance's memory. An error ends the call.
+/// Returns the instance's memory. An error fails the call.
 pub fn memory(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Result<GuestMemory> {
     if let Some(thread) = &caller.data().thread {
         let shared = thread.group.memory.data();
@@ -55,19 +54,19 @@ pub fn memory(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Result<GuestM
     Ok(GuestMemory { base: own.data_ptr(&*caller) as usize, size: own.data_size(&*caller) })
 }
 
-/// That of an instance without threads.
+/// Returns the memory of an instance without threads.
 pub fn own_memory(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Result<Memory> {
     if let Some(memory) = caller.data().memory {
         return Ok(memory);
     }
-    // A start function calls before the instance is known.
+    // A start function calls the host before instantiation has completed.
     match caller.get_export("memory") {
         Some(Extern::Memory(memory)) => Ok(memory),
         _ => Err(wasmtime::Error::msg("the module does not export its memory")),
     }
 }
 
-/// What the caller exports; if it is a library that does not, what the program does.
+/// Looks up an export of the calling instance. For a library, falls back to the main program.
 pub fn export(caller: &mut Caller<'_, InstanceState>, name: &str) -> Option<Extern> {
     if let Some(export) = caller.get_export(name) {
         return Some(export);
@@ -76,14 +75,14 @@ pub fn export(caller: &mut Caller<'_, InstanceState>, name: &str) -> Option<Exte
     program.get_export(caller.as_context_mut(), name)
 }
 
-/// Checks a range; the trap ends the instance.
+/// Traps if the range is out of bounds.
 pub fn check(caller: &mut Caller<'_, InstanceState>, at: u32, len: u32) -> wasmtime::Result<()> {
     let size = memory(caller)?.size;
     GuestSpan::check(at, len, size)?;
     Ok(())
 }
 
-/// Copies a short range out of the guest; use [`read_long`] for what may be long.
+/// Copies a small range out of the guest. Use [`read_large`] if it may be large.
 pub fn read(
     caller: &mut Caller<'_, InstanceState>,
     at: u32,
@@ -96,7 +95,7 @@ pub fn read(
     Ok(bytes)
 }
 
-/// Adds a short range of the guest to what is there.
+/// Appends a small range of guest memory to `buffer`.
 pub fn read_onto(
     caller: &mut Caller<'_, InstanceState>,
     at: u32,
@@ -109,7 +108,7 @@ pub fn read_onto(
     Ok(())
 }
 
-/// Copies a short range out of the guest, as long as `into`.
+/// Fills a small `buffer` from guest memory.
 pub fn read_into(
     caller: &mut Caller<'_, InstanceState>,
     at: u32,
@@ -119,12 +118,12 @@ pub fn read_into(
     let len = u32::try_from(into.len()).map_err(|_| Trap::MemoryOutOfBounds)?;
     let span = GuestSpan::check(at, len, memory.size)?;
     let base = memory.base();
-    // SAFETY: the source as in `write`, the target is `into`, which is host memory and as long.
+    // SAFETY: the source is valid as in `write`. The target is host memory of the same length.
     unsafe { std::ptr::copy_nonoverlapping(base.add(span.start), into.as_mut_ptr(), span.len) };
     Ok(())
 }
 
-/// Copies a range of any length, letting others run between pieces.
+/// Copies a range of any size out of the guest, yielding between chunks.
 pub async fn read_long(
     caller: &mut Caller<'_, InstanceState>,
     at: u32,
@@ -144,7 +143,7 @@ pub async fn read_long(
     Ok(bytes)
 }
 
-/// Copies bytes into the guest; use [`write_long`] for what may be long.
+/// Copies a small buffer into the guest. Use [`write_large`] if it may be large.
 pub fn write(
     caller: &mut Caller<'_, InstanceState>,
     at: u32,
@@ -154,14 +153,14 @@ pub fn write(
     let len = u32::try_from(bytes.len()).map_err(|_| Trap::MemoryOutOfBounds)?;
     let span = GuestSpan::check(at, len, memory.size)?;
     let base = memory.base();
-    // SAFETY: the range is within the memory (checked above), which neither moves nor shrinks and
-    // stays mapped while its guest is in this call; `bytes` is host memory, so they do not
-    // overlap. No reference into guest memory is made. Test: `a_bad_pointer_traps_that_instance`.
+    // SAFETY: the range was checked above, and the memory never moves or shrinks and stays mapped
+    // during this host call. `bytes` is host memory, so the two do not overlap. No reference into
+    // guest memory is created. Test: `a_bad_pointer_traps_that_instance`.
     unsafe { std::ptr::copy_nonoverlapping(bytes.as_ptr(), base.add(span.start), span.len) };
     Ok(())
 }
 
-/// Writes zeros of any length, letting others run between pieces.
+/// Zeroes a range of any size, yielding between chunks.
 pub async fn clear(
     caller: &mut Caller<'_, InstanceState>,
     at: u32,
@@ -175,20 +174,20 @@ pub async fn clear(
             yield_now().await;
         }
         let piece = zeros.get(..len as usize - done).unwrap_or(&zeros);
-        // What was checked has a 32-bit end.
+        // The range was checked, so the address fits in 32 bits.
         write(caller, at + done as u32, piece)?;
         done += piece.len();
     }
     Ok(())
 }
 
-/// Copies bytes of any length into the guest, letting others run between pieces.
+/// Copies a buffer of any size into the guest, yielding between chunks.
 pub async fn write_long(
     caller: &mut Caller<'_, InstanceState>,
     at: u32,
     bytes: &[u8],
 ) -> wasmtime::Result<()> {
-    // All of the range is checked before any of it is written.
+    // Check the whole range before writing any of it.
     let len = u32::try_from(bytes.len()).map_err(|_| Trap::MemoryOutOfBounds)?;
     check(caller, at, len)?;
     let mut at = at;
@@ -197,7 +196,7 @@ pub async fn write_long(
             yield_now().await;
         }
         write(caller, at, piece)?;
-        // Within the range checked above, so it cannot wrap before the last piece.
+        // The range was checked, so this can wrap only after the last chunk.
         at = at.wrapping_add(PIECE as u32);
     }
     Ok(())
@@ -205,8 +204,9 @@ pub async fn write_long(
 
 /// Reads a little-endian 32-bit value.
 pub fn read_u32(caller: &mut Caller<'_, InstanceState>, at: u32) -> wasmtime::Result<u32> {
-    let bytes = read(caller, at, 4)?;
-    Ok(bytes.try_into().map_or(0, u32::from_le_bytes))
+    let mut bytes = [0; 4];
+    read_into(caller, at, &mut bytes)?;
+    Ok(u32::from_le_bytes(bytes))
 }
 
 /// Writes a little-endian 32-bit value.
@@ -218,7 +218,7 @@ pub fn write_u32(
     write(caller, at, &value.to_le_bytes())
 }
 
-/// Reads a C string without its NUL; `None` when it is longer than [`MAX_STRING`].
+/// Reads a C string without its NUL. Returns `None` if it is longer than [`MAX_STRING`].
 pub fn read_string(
     caller: &mut Caller<'_, InstanceState>,
     at: u32,
@@ -232,7 +232,7 @@ pub fn read_string(
             bytes.truncate(end);
             Ok(Some(bytes))
         }
-        // The string runs out of memory.
+        // The string is not terminated before the end of the memory.
         None if room <= MAX_STRING => Err(Trap::MemoryOutOfBounds.into()),
         None => Ok(None),
     }
@@ -241,8 +241,8 @@ pub fn read_string(
 fn append(memory: GuestMemory, span: GuestSpan, into: &mut Vec<u8>) {
     into.reserve(span.len);
     let base = memory.base();
-    // SAFETY: the source as in `write`; the target has room for `len` more bytes (reserved), all
-    // of which are written before the length says so.
+    // SAFETY: the source is valid as in `write`. Capacity for `span.len` more bytes was reserved,
+    // and all of them are written before `set_len`.
     unsafe {
         let target = into.as_mut_ptr().add(into.len());
         std::ptr::copy_nonoverlapping(base.add(span.start), target, span.len);

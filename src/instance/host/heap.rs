@@ -1,4 +1,4 @@
-//! Room for the host in a guest's memory.
+//! Host allocations in guest memory, and callbacks into the guest.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use crate::instance::memory::regions::{InstanceRegions, RegionKind};
 use crate::instance::{InstanceState, exports, threads};
 use crate::memfd::PAGE;
 
-/// Allocates guest memory with the guest's own `malloc`; 0 when it has none left.
-/// `FAASM_ENOSYS` when the module does not export `malloc`. An error ends the call.
+/// Allocates memory with the guest's own `malloc`, which returns 0 if it is out of memory. Returns
+/// `FAASM_ENOSYS` if the module does not export `malloc`. The outer error fails the call.
 pub async fn malloc(
     caller: &mut Caller<'_, InstanceState>,
     len: u32,
@@ -23,12 +23,12 @@ pub async fn malloc(
     }
 }
 
-/// Maps a region of at least `bytes` bytes into the guest's memory, growing it where there is no
-/// room; gives its address. An error ends the call.
+/// Maps a region of at least `bytes` bytes into guest memory, growing the memory if necessary, and
+/// returns its address. The outer error fails the call.
 ///
-/// The guest's libc takes all memory below `memory.size` for its heap at its first `malloc`, so
-/// that has to happen before the first growth: `FAASM_ENOSYS` when the module does not export
-/// `malloc`.
+/// On its first `malloc`, the guest's libc claims all memory below `memory.size` for its heap, so
+/// that call must precede the first growth. Returns `FAASM_ENOSYS` if it is needed and the module
+/// does not export `malloc`.
 pub async fn map(
     caller: &mut Caller<'_, InstanceState>,
     bytes: u64,
@@ -50,29 +50,31 @@ pub async fn map(
     Ok(try_map(caller, bytes, &kind)?.unwrap_or(Err(Errno::NoMem)))
 }
 
-/// The memory as others may reach it; they hold it until the instance ends.
+/// Returns the handle through which other components access this memory until the instance
+/// terminates.
 pub fn door(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Result<Arc<MemoryHandle>> {
     let memory = guest::memory(caller)?;
     let size = memory.size;
     if let Some(door) = &caller.data().door {
-        // SAFETY: `size` bytes are accessible, and it never shrinks.
+        // SAFETY: `size` bytes are accessible, and the memory never shrinks.
         unsafe { door.grown(size) };
         return Ok(door.clone());
     }
     let base = memory.base();
-    // SAFETY: the store keeps the memory until it is dropped, and closes the handle before that
-    // (`WasmInstance`; with threads `ThreadGroup`); `size` bytes of it are accessible, and it never shrinks.
+    // SAFETY: the store keeps the memory mapped until it is dropped, and the handle is closed
+    // before that (by `WasmInstance`, or by `ThreadGroup` with threads). `size` bytes are
+    // accessible, and the memory never shrinks.
     let door = Arc::new(unsafe { MemoryHandle::open(base, size) });
     caller.data_mut().door = Some(door.clone());
     Ok(door)
 }
 
-/// Un-maps the region at this address; `false` when none starts there.
+/// Unmaps the region that starts at `address`. Returns `false` if there is none.
 pub fn unmap(caller: &mut Caller<'_, InstanceState>, address: u32) -> bool {
     caller.data_mut().regions.release(u64::from(address))
 }
 
-/// A region in the room that there is; `None` when there is none.
+/// Maps a region into existing free space. Returns `None` if no free range is large enough.
 fn try_map(
     caller: &mut Caller<'_, InstanceState>,
     bytes: u64,
@@ -81,19 +83,19 @@ fn try_map(
     let base = guest::memory(caller)?.base();
     let regions = &mut caller.data_mut().regions;
     // SAFETY: `base` is the memory of the instance whose store holds these regions, and `grow`
-    // gave them only ranges that this memory was grown by. Host calls hold no reference into it.
+    // added only ranges by which this memory was grown. Host calls hold no references into it.
     let mapped = unsafe { regions.map(base, bytes, kind.clone()) };
     Ok(match mapped {
         Ok(None) => None,
         Ok(Some(range)) => Some(u32::try_from(range.start).map_err(|_| Errno::NoMem)),
         Err(error) => {
-            tracing::warn!(%error, "a region could not be mapped");
+            tracing::warn!(%error, "failed to map a region into guest memory");
             Some(Err(Errno::NoMem))
         }
     })
 }
 
-/// Grows the memory for the host; `false` when it cannot.
+/// Grows the memory and adds the new range to the host's regions. Returns `false` on failure.
 fn grow(caller: &mut Caller<'_, InstanceState>, bytes: u64) -> wasmtime::Result<bool> {
     let Some(len) = InstanceRegions::pages(bytes) else { return Ok(false) };
     let own = caller.data().thread.is_none().then(|| guest::own_memory(caller)).transpose()?;
@@ -114,7 +116,7 @@ fn grow(caller: &mut Caller<'_, InstanceState>, bytes: u64) -> wasmtime::Result<
     Ok(true)
 }
 
-/// Gives memory of `malloc` back.
+/// Frees memory that [`malloc`] allocated.
 pub async fn free(caller: &mut Caller<'_, InstanceState>, pointer: u32) -> wasmtime::Result<()> {
     match function::<u32, ()>(caller, exports::FREE) {
         Some(free) => call_back(caller, &free, pointer).await,
@@ -122,16 +124,15 @@ pub async fn free(caller: &mut Caller<'_, InstanceState>, pointer: u32) -> wasmt
     }
 }
 
-/// Most calls back into a guest at once, each within the one before: each takes a stack.
+/// The maximum nesting of callbacks into the guest, each of which needs its own stack.
 const MOST_NESTED: u32 = 8;
 
-/// Begins to call back; who does it takes 1 from `callbacks` when the guest is back.
+/// Accounts for a callback. The caller must decrement `callbacks` when the guest returns.
 pub fn enter(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Result<()> {
     let nested = &mut caller.data_mut().callbacks;
     if *nested >= MOST_NESTED {
         return Err(wasmtime::Error::msg(format!(
-            "callbacks of the function made calls that need callbacks themselves, {MOST_NESTED} \
-             deep",
+            "the function's callbacks are nested more than {MOST_NESTED} deep",
         )));
     }
     *nested += 1;
@@ -140,8 +141,8 @@ pub fn enter(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Result<()> {
         && state.callback_stacks.len() < state.callbacks as usize
     {
         let place = thread.group.mapping(state).ok_or_else(|| {
-            let why = "a callback needs a stack, and the user has all the mappings that it may have \
-                       on this node; use fewer threads";
+            let why = "failed to allocate a stack for a callback: the user has reached the limit \
+                       on memory mappings on this node; use fewer threads";
             calls::stop(CallError::new(Errno::Limit, why))
         })?;
         state.callback_stacks.push(place);
@@ -149,7 +150,7 @@ pub fn enter(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-/// Calls the guest within its host call.
+/// Calls a guest function from within a host call.
 async fn call_back<P, R>(
     caller: &mut Caller<'_, InstanceState>,
     function: &TypedFunc<P, R>,
@@ -160,20 +161,21 @@ where
     R: wasmtime::WasmResults + Sync,
 {
     enter(caller)?;
-    // It may wait for a lock of its own that another thread has, which needs the resources to go on.
+    // The guest may block on a lock whose holder, another thread, needs the call's resources to
+    // make progress.
     caller.data_mut().release();
     let result = function.call_async(caller.as_context_mut(), params).await;
     back(caller).await;
     result
 }
 
-/// The guest is back from a callback, whatever came of it.
+/// Must be called when a callback returns, whether or not it succeeded.
 async fn back(caller: &mut Caller<'_, InstanceState>) {
     caller.data_mut().callbacks -= 1;
     caller.data_mut().hold().await;
 }
 
-/// Calls a function of the guest within its host call, whatever its type. An error ends the call.
+/// Calls a guest function of any type from within a host call. An error fails the call.
 pub async fn call_back_any(
     caller: &mut Caller<'_, InstanceState>,
     function: &Func,

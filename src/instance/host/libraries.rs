@@ -1,36 +1,38 @@
-//! Imports of module `faasm` by which a program loads libraries: what the SDK's `dlopen` and its kin are
-//! made of. The program reads the file, finds what a library needs, and calls its constructors.
+//! Imports of module `faasm` on which the SDK builds `dlopen` and related functions. The guest
+//! itself reads the library's file, locates its dependencies and calls its constructors.
 
 use wasmtime::{Caller, Linker};
 
 use super::{guest, imports};
 use crate::errno::Errno;
 use crate::instance::InstanceState;
-use crate::instance::libraries::{self, LibraryPlace, LibraryResult, MAX_SIZE, Place};
+use crate::instance::libraries::{self, LibraryPlace, LibraryResult, MAX_SIZE, SymbolScope};
 
-/// Longest name that is looked up, in bytes: those of C++ templates are long.
+/// The maximum length of a symbol name, in bytes. Mangled C++ template names can be very long.
 const MAX_NAME: u32 = 16 << 10;
-/// Longest text of an error, in bytes.
+/// The maximum length of an error message, in bytes.
 const MAX_TEXT: usize = 1000;
-/// Most libraries that one may need.
+/// The maximum number of direct dependencies of a library.
 const MAX_NEEDED: u32 = 256;
-/// Functions that are missing are an error when they are called.
+/// Flag of `library_bind`: an undefined function is an error only when it is called.
 const LAZY: u32 = 1;
-/// Where `library_find` looks: the numbers below 0.
+/// Special scopes of `library_find`. Non-negative values identify a library.
 const EVERYWHERE: i32 = -1;
 const BEHIND: i32 = -2;
 
 type Guest<'a> = Caller<'a, InstanceState>;
 
-/// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {
         async "library_load"(at: u32, len: u32, into: u32) -> i32 => {
             let loaded = match read(&mut caller, at, len).await? {
-                Ok(bytes) => libraries::load(&mut caller, bytes).await?,
-                Err(why) => Err(why),
+                Ok(bytes) => {
+                    let loaded = libraries::load(&mut caller, bytes).await?;
+                    caller.data_mut().growth.discharge(len.into());
+                    loaded
+                }
+                Err(reason) => Err(reason),
             };
-            caller.data_mut().growth.discharge(len.into());
             let library = code(&mut caller, loaded)?;
             if library >= 0 {
                 tell_needs(&mut caller, library.cast_unsigned(), into)?;
@@ -39,15 +41,18 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
         };
         async "library_renew"(library: u32, at: u32, len: u32) -> i32 => {
             let same = match read(&mut caller, at, len).await? {
-                Ok(bytes) => libraries::renew(&mut caller, library as usize, bytes).await?,
+                Ok(bytes) => {
+                    let same = libraries::renew(&mut caller, library as usize, bytes).await?;
+                    caller.data_mut().growth.discharge(len.into());
+                    same
+                }
                 Err(_) => false,
             };
-            caller.data_mut().growth.discharge(len.into());
             Ok(if same { 0 } else { Errno::Stale.code() })
         };
         async "library_bind"(
-            library: u32, memory: u32, needed: u32, count: u32, how: u32, into: u32,
-        ) -> i32 => bind(&mut caller, (library, memory, needed, count, how, into)).await;
+            library: u32, memory: u32, needed: u32, count: u32, flags: u32, into: u32,
+        ) -> i32 => bind(&mut caller, (library, memory, needed, count, flags, into)).await;
         sync "library_share"(library: u32, is_open: u32) -> () => {
             match is_open {
                 0 => caller.data_mut().libraries.hide(library as usize),
@@ -56,15 +61,15 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
             Ok(())
         };
         sync "library_link"(at: u32, len: u32) -> () => link(&mut caller, at, len);
-        sync "library_needed"(library: u32, into: u32, room: u32) -> i32 =>
-            needed_names(&mut caller, library, into, room);
-        sync "library_find"(place: i32, at: u32, len: u32) -> i64 =>
-            find(&mut caller, place, at, len);
-        sync "library_about"(address: u32, about: u32, into: u32, room: u32) -> i32 =>
-            describe(&mut caller, address, about, into, room);
-        sync "library_said"(into: u32, room: u32) -> i32 => {
-            let said = std::mem::take(&mut caller.data_mut().libraries.said);
-            put(&mut caller, &said, into, room)
+        sync "library_needed"(library: u32, into: u32, capacity: u32) -> i32 =>
+            needed_names(&mut caller, library, into, capacity);
+        sync "library_find"(scope: i32, at: u32, len: u32) -> i64 =>
+            find(&mut caller, scope, at, len);
+        sync "library_about"(address: u32, info: u32, into: u32, capacity: u32) -> i32 =>
+            describe(&mut caller, address, info, into, capacity);
+        sync "library_said"(into: u32, capacity: u32) -> i32 => {
+            let message = std::mem::take(&mut caller.data_mut().libraries.said);
+            put(&mut caller, &message, into, capacity)
         };
     });
     Ok(())
@@ -95,9 +100,9 @@ fn needed_names(
 fn find(caller: &mut Guest<'_>, place: i32, at: u32, len: u32) -> wasmtime::Result<i64> {
     let name = guest::read(caller, at, len.min(MAX_NAME))?;
     let place = match place {
-        EVERYWHERE => Place::Everywhere,
-        BEHIND => Place::Behind,
-        library => Place::In(library as usize),
+        EVERYWHERE => SymbolScope::Global,
+        BEHIND => SymbolScope::Next,
+        library => SymbolScope::Library(library as usize),
     };
     let found = match std::str::from_utf8(&name) {
         Ok(name) => libraries::find(caller, place, name),
@@ -124,13 +129,14 @@ fn describe(
     put(caller, &found.name, into, room)
 }
 
-/// The bytes of a library, which are charged to the caller while it waits.
+/// Copies a library out of the guest. On success, `len` bytes are charged to the memory budget, and
+/// the caller must discharge them.
 async fn read(caller: &mut Guest<'_>, at: u32, len: u32) -> LibraryResult<Vec<u8>> {
     if len as usize > MAX_SIZE {
-        return Ok(Err(format!("it is larger than {MAX_SIZE} bytes")));
+        return Ok(Err(format!("the library is larger than the limit of {MAX_SIZE} bytes")));
     }
     if !caller.data_mut().growth.charge(len.into()) {
-        return Ok(Err("this node has no memory left for guests".into()));
+        return Ok(Err("the node's guest memory budget is exhausted".into()));
     }
     guest::read_long(caller, at, len).await.map(Ok)
 }
@@ -156,8 +162,8 @@ async fn bind(
     }
 }
 
-/// The room that a library needs for its data: how much, how it is aligned, and how long the names are of what
-/// it needs.
+/// Writes the size and alignment of a library's data, and the total length of the names of its
+/// dependencies.
 fn tell_needs(caller: &mut Guest<'_>, library: u32, into: u32) -> wasmtime::Result<()> {
     let Some(needs) = caller.data().libraries.needs(library as usize) else { return Ok(()) };
     let names: usize = needs.libraries.iter().map(|name| name.len() + 1).sum();
@@ -166,7 +172,7 @@ fn tell_needs(caller: &mut Guest<'_>, library: u32, into: u32) -> wasmtime::Resu
     guest::write(caller, into, &bytes)
 }
 
-/// A number; or an error, whose text is kept for `library_said`.
+/// Returns the number, or an error code. The error message is kept for `library_said`.
 fn code<T: TryInto<i32>>(
     caller: &mut Guest<'_>,
     result: Result<T, String>,
@@ -182,7 +188,7 @@ fn code<T: TryInto<i32>>(
     }
 }
 
-/// Writes as much of a text as fits; how long it is.
+/// Writes as much of `text` as fits, and returns its full length.
 fn put(caller: &mut Guest<'_>, text: &str, into: u32, room: u32) -> wasmtime::Result<i32> {
     let part = text.as_bytes().get(..room as usize).unwrap_or(text.as_bytes());
     guest::write(caller, into, part)?;

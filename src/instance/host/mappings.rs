@@ -1,5 +1,5 @@
-//! Imports of module `faasm` by which programs map memory. Unlike that of `malloc` it goes back to the node
-//! when they give it back.
+//! Imports of module `faasm` on which the SDK builds `mmap` and `brk`. Unlike memory from `malloc`,
+//! this memory returns to the node when the guest releases it.
 
 use wasmtime::{Caller, Linker};
 
@@ -10,12 +10,12 @@ use crate::errno::Errno;
 use crate::instance::InstanceState;
 use crate::instance::memory::regions::{InstanceRegions, RegionKind};
 
-/// Bytes given back before others of this worker have their turn.
+/// The bytes discarded between yields to the worker's other tasks.
 const PIECE: u64 = 4 << 20;
-/// Most memory between the first and the last break, in bytes: address space until it is used.
+/// The maximum address space reserved for the program break, in bytes.
 const MOST_BREAK: u64 = 1 << 30;
 
-/// The range of a program that moves its break.
+/// The address range reserved for `brk`, and the current break.
 #[derive(Debug, Clone, Copy)]
 pub struct ProgramBreak {
     start: u64,
@@ -25,10 +25,10 @@ pub struct ProgramBreak {
 
 type Guest<'a> = Caller<'a, InstanceState>;
 
-/// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {
-        // For guests that export no `malloc`: they made their first allocation, which `map` else does.
+        // For guests that do not export `malloc`: reports that the guest has made its first
+        // allocation, which `map` would otherwise trigger.
         sync "heap_claimed"() -> () => {
             caller.data_mut().primed = true;
             Ok(())
@@ -52,7 +52,8 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-/// The address of zeros of the guest's own, which take no memory until they are touched.
+/// Maps private zero-filled memory, which uses no physical memory until it is touched. Returns its
+/// address.
 async fn map_private(caller: &mut Guest<'_>, len: u32) -> wasmtime::Result<i64> {
     let Some(bytes) = InstanceRegions::pages(len.into()) else {
         return Ok(Errno::NoMem.code().into());
@@ -67,7 +68,7 @@ async fn map_private(caller: &mut Guest<'_>, len: u32) -> wasmtime::Result<i64> 
     Ok(mapped.map_or_else(|error| error.code().into(), i64::from))
 }
 
-/// Gives back whole pages of 64 KiB that were mapped, also a part of them.
+/// Unmaps all or part of a private mapping, in whole 64 KiB wasm pages.
 async fn release(caller: &mut Guest<'_>, at: u64, len: u64) -> i32 {
     if len == 0 || !discard(caller, at, len).await {
         return Errno::Inval.code();
@@ -80,7 +81,8 @@ async fn release(caller: &mut Guest<'_>, at: u64, len: u64) -> i32 {
     0
 }
 
-/// Makes zeros of pages of 4 KiB that were mapped, which then take no memory; `false` if they were not.
+/// Zeroes mapped 4 KiB pages and frees their physical memory. Returns `false` if they are not
+/// mapped.
 async fn discard(caller: &mut Guest<'_>, at: u64, len: u64) -> bool {
     let mut done = 0;
     while done < len {
@@ -96,7 +98,7 @@ async fn discard(caller: &mut Guest<'_>, at: u64, len: u64) -> bool {
     true
 }
 
-/// Moves the break to an address, and returns where it is; 0 only asks.
+/// Moves the program break and returns its new address. Passing 0 only queries it.
 async fn move_break(caller: &mut Guest<'_>, to: u64) -> wasmtime::Result<Result<u64, Errno>> {
     let known = match caller.data().program_break {
         Some(known) => known,
@@ -109,6 +111,8 @@ async fn move_break(caller: &mut Guest<'_>, to: u64) -> wasmtime::Result<Result<
             ProgramBreak { start, now: start, end: start + room }
         }
     };
+    // Keep the reserved range even if this request fails.
+    caller.data_mut().program_break = Some(known);
     let to = if to == 0 { known.now } else { to };
     if !(known.start..=known.end).contains(&to) {
         return Ok(Err(Errno::NoMem));
@@ -117,19 +121,21 @@ async fn move_break(caller: &mut Guest<'_>, to: u64) -> wasmtime::Result<Result<
         return Ok(Err(Errno::NoMem));
     }
     if to < known.now {
-        // Of the page that the break is in, what is behind it becomes zeros when it is used again.
+        // Memory above the new break must read as zeros when it is reused. Whole pages are
+        // discarded, and the rest of the break's own page is cleared.
         let page = to.next_multiple_of(SMALL_PAGE);
         let end = known.now.next_multiple_of(SMALL_PAGE);
         if page < end {
             discard(caller, page, end - page).await;
         }
         caller.data_mut().growth.give(known.now - to);
-        let left = u32::try_from(page.min(known.now) - to).unwrap_or(0);
-        super::guest::clear(caller, u32::try_from(to).unwrap_or(0), left).await?;
+        let left = u32::try_from(page.min(known.now) - to).expect("the tail is less than a page");
+        let address = u32::try_from(to).expect("the break is a guest address");
+        super::guest::clear(caller, address, left).await?;
     }
     caller.data_mut().program_break = Some(ProgramBreak { now: to, ..known });
     Ok(Ok(to))
 }
 
-/// A page of the machine, in bytes.
+/// The host's page size, in bytes.
 const SMALL_PAGE: u64 = 4096;

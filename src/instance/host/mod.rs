@@ -1,19 +1,20 @@
 //! The host interface: thin functions that read guest memory and call a component's handle.
 //!
-//! | file or folder | imports |
+//! | file or directory | imports |
 //! |---|---|
-//! | `calls`, `state` | module `faasm`: input, output, chaining, state |
-//! | `sockets`, `socket_options` | module `faasm`: the network |
+//! | `calls` | Module `faasm`: input, output and chained calls |
+//! | `state`, `state_key`, `state_windows` | Module `faasm`: shared state |
+//! | `sockets`, `socket_options` | Module `faasm`: networking |
 //! | `wasi` | WASI preview 1 |
-//! | `file_calls` | module `faasm`: what WASI lacks about files |
-//! | `faasm_compat` | module `env`, for existing Faasm functions |
-//! | `libraries`, `mappings` | module `faasm`: libraries that a program loads, and memory that it maps |
-//! | `heap`, `guest` | what the others share: room for the host in guest memory, and access to it |
-//! | `register` | the `imports!` macro, with which each file declares its imports |
+//! | `file_calls` | Module `faasm`: file operations that WASI lacks |
+//! | `faasm_compat` | Module `env`, for existing Faasm functions |
+//! | `libraries`, `mappings` | Module `faasm`: dynamic loading and memory mapping |
+//! | `guest`, `heap`, `waits` | Helpers: guest memory, allocation and blocking |
+//! | `register` | The `imports!` macro, with which each file declares its imports |
 //!
-//! An import that can ever wait is async, every other one is sync. No host call holds a guest
-//! worker for more than 100 µs: copies are done piece by piece. An out-of-bounds pointer traps the
-//! instance; every other misuse is an error code.
+//! An import is async if it can ever block, and sync otherwise. No host call occupies a guest
+//! worker for more than 100 µs, so large copies are split into chunks. An out-of-bounds pointer
+//! traps the instance; any other misuse returns an error code.
 
 pub(in crate::instance) mod calls;
 pub mod faasm_compat;
@@ -36,7 +37,7 @@ use wasmtime::{Engine, Linker};
 use crate::instance::{InstanceState, threads};
 pub(crate) use register::imports;
 
-/// The whole interface, for modules of this engine.
+/// Creates a linker with all host imports.
 pub fn linker(engine: &Engine) -> wasmtime::Result<Linker<InstanceState>> {
     let mut linker = Linker::new(engine);
     wasi::add(&mut linker)?;

@@ -1,4 +1,5 @@
-//! Options of sockets, each one number. The SDK translates the libc's names into these.
+//! Socket options, each of which has an integer value. The SDK translates libc's option names to
+//! these numbers.
 
 use std::time::Duration;
 
@@ -9,38 +10,38 @@ use crate::instance::network::errors::number;
 use crate::instance::network::rules::NetworkProtocol;
 use crate::instance::network::socket::GuestSocket;
 
-/// The error that came since the last question, as WASI's number; 0 for none.
+/// `SO_ERROR`, as a WASI error number, or 0 if no error is pending.
 const ERROR: u32 = 1;
 /// 6 for TCP, 17 for UDP.
 const PROTOCOL: u32 = 2;
 /// 4 or 6.
 const VERSION: u32 = 3;
-/// Whether operations fail instead of waiting.
+/// Whether operations fail instead of blocking.
 const NONBLOCKING: u32 = 4;
-/// Longest waits, in microseconds; 0 for any.
+/// Timeouts in microseconds; 0 means none.
 const RECEIVE_TIMEOUT: u32 = 5;
 const SEND_TIMEOUT: u32 = 6;
 const REUSE_ADDRESS: u32 = 7;
 const KEEP_ALIVE: u32 = 8;
 const NO_DELAY: u32 = 9;
-/// Bytes of the kernel's buffers.
+/// The sizes of the kernel's buffers, in bytes.
 const RECEIVE_BUFFER: u32 = 10;
 const SEND_BUFFER: u32 = 11;
-/// 1 if closing drops what was not sent yet. It never waits, since that would hold a thread.
+/// `SO_LINGER` with a zero timeout: closing discards unsent data. Other timeouts are not supported,
+/// because `close` would block a thread.
 const DROP_AT_CLOSE: u32 = 12;
 const ONLY_V6: u32 = 13;
-/// How many routers a packet may pass.
+/// `IP_TTL` or `IPV6_UNICAST_HOPS`.
 const HOPS: u32 = 14;
-/// When silent connections are tested: seconds, seconds, and how often.
+/// TCP keepalive: the idle time and the probe interval in seconds, and the number of probes.
 const KEEP_IDLE: u32 = 15;
 const KEEP_INTERVAL: u32 = 16;
 const KEEP_COUNT: u32 = 17;
 const BROADCAST: u32 = 18;
 
-/// Largest buffer of the kernel's that a guest may ask for, in bytes.
+/// The largest kernel buffer that a guest may request, in bytes.
 const MAX_BUFFER: i64 = 4 << 20;
 
-/// The value of an option.
 pub fn get(socket: &GuestSocket, option: u32) -> Result<i64, Errno> {
     let fd = socket.fd();
     let settings = socket.settings();
@@ -82,20 +83,19 @@ pub fn get(socket: &GuestSocket, option: u32) -> Result<i64, Errno> {
     })
 }
 
-/// Sets an option.
 pub fn set(socket: &GuestSocket, option: u32, value: i64) -> Result<(), Errno> {
     let fd = socket.fd();
     let is_on = value != 0;
     let natural = u64::try_from(value).map_err(|_| Errno::INVAL)?;
     let small = || u32::try_from(value).map_err(|_| Errno::INVAL);
     let time = || (value > 0).then(|| Duration::from_micros(natural));
-    // Only up to the limit, as the kernel does.
+    // Larger values are clamped, as the kernel does.
     let buffer = usize::try_from(value.min(MAX_BUFFER)).map_err(|_| Errno::INVAL)?;
     match option {
         NONBLOCKING => socket.set(|settings| settings.nonblocking = is_on),
         RECEIVE_TIMEOUT => socket.set(|settings| settings.receive_timeout = time()),
         SEND_TIMEOUT => socket.set(|settings| settings.send_timeout = time()),
-        // With UDP it would take the datagrams of others.
+        // Ignored for UDP, where it would let a guest receive other sockets' datagrams.
         REUSE_ADDRESS if socket.protocol == NetworkProtocol::Udp => {}
         REUSE_ADDRESS => sockopt::set_socket_reuseaddr(fd, is_on)?,
         KEEP_ALIVE => sockopt::set_socket_keepalive(fd, is_on)?,

@@ -1,4 +1,4 @@
-//! Module `faasm`: sockets, client side. What fails gives WASI's number of the error, negative.
+//! Imports of module `faasm` for client sockets. Errors are returned as negated WASI error numbers.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6};
 use std::sync::Arc;
@@ -18,16 +18,15 @@ use crate::instance::network::rules::{NetworkProtocol, plain_name};
 use crate::instance::network::socket::GuestSocket;
 use crate::instance::{CallResources, InstanceState};
 
-/// Bytes of an address as guests have it: 16 of the address, 4 of its scope, 2 of the port, the version of IP (4, 6
-/// or 0 for none), and 1 if a datagram was cut.
+/// The size of a socket address in guest memory: the IP address (16 bytes), the scope id (4), the
+/// port (2), the IP version (4, 6, or 0 for none), and a flag for a truncated datagram.
 const ADDRESS: usize = 24;
-/// Most bytes copied at once; longer ones are sent in several turns, and received in several calls.
+/// The maximum number of bytes copied in one send or receive system call.
 const MAX_COPY: usize = 256 << 10;
-/// Longest name looked up, in bytes.
 const MAX_NAME: u32 = 255;
-/// Ports below this one are those of services: no function sends from them.
+/// Functions may not bind to the well-known ports below this one.
 const FIRST_PORT: u16 = 1024;
-/// Flags of a message, as the libc has them.
+/// The `MSG_*` flags of the guest's libc.
 const PEEK: u32 = 1;
 const WAIT_ALL: u32 = 2;
 const DONT_WAIT: u32 = 0x40;
@@ -35,7 +34,6 @@ const DONT_WAIT: u32 = 0x40;
 type SocketCaller<'a> = Caller<'a, InstanceState>;
 type SocketCode = wasmtime::Result<i32>;
 
-/// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {
         sync "socket"(version: u32, protocol: u32) -> i32 => Ok(open(caller, version, protocol));
@@ -66,14 +64,14 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
             };
             Ok(count(receive(&mut caller, &socket, (table, n), flags, from).await?))
         };
-        async "socket_resolve"(name: u32, len: u32, into: u32, most: u32) -> i32 => {
+        async "socket_resolve"(name: u32, len: u32, into: u32, capacity: u32) -> i32 => {
             let name = guest::read(&mut caller, name, len.min(MAX_NAME))?;
             let name = plain_name(&String::from_utf8_lossy(&name));
             let found = match look_up(&mut caller, &name).await {
                 Ok(found) => found,
                 Err(error) => return Ok(-number(error)),
             };
-            let found = found.iter().take(most as usize);
+            let found = found.iter().take(capacity as usize);
             let found: Vec<u8> =
                 found.flat_map(|ip| to_guest(Some(SocketAddr::new(*ip, 0)), false)).collect();
             guest::write(&mut caller, into, &found)?;
@@ -83,20 +81,20 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     // WASI uses the same message flags.
     imports!(linker, wasi::MODULE, |caller| {
         async "sock_recv"(
-            fd: u32, table: u32, n: u32, flags: u32, told: u32, about: u32,
+            fd: u32, table: u32, n: u32, flags: u32, count_ptr: u32, flags_ptr: u32,
         ) -> i32 => {
             let received = async {
                 let socket = find(&mut caller, fd).map_err(failed)?;
                 let received = receive(&mut caller, &socket, (table, n), flags, 0).await?;
-                guest::write_u32(&mut caller, told, received.map_err(failed)?)?;
-                Ok(guest::write(&mut caller, about, &[0; 2])?)
+                guest::write_u32(&mut caller, count_ptr, received.map_err(failed)?)?;
+                Ok(guest::write(&mut caller, flags_ptr, &[0; 2])?)
             };
             answer(received.await)
         };
-        async "sock_send"(fd: u32, table: u32, n: u32, _flags: u32, told: u32) -> i32 => {
+        async "sock_send"(fd: u32, table: u32, n: u32, _flags: u32, count_ptr: u32) -> i32 => {
             let sent = async {
                 let socket = find(&mut caller, fd).map_err(failed)?;
-                write(&mut caller, &socket, (table, n), told).await
+                write(&mut caller, &socket, (table, n), count_ptr).await
             };
             answer(sent.await)
         };
@@ -106,7 +104,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-/// What `fd_read` does with a socket.
+/// Implements `fd_read` for a socket.
 pub async fn read(
     caller: &mut SocketCaller<'_>,
     socket: &GuestSocket,
@@ -117,7 +115,7 @@ pub async fn read(
     Ok(guest::write_u32(caller, told, received.map_err(failed)?)?)
 }
 
-/// What `fd_write` does with a socket.
+/// Implements `fd_write` for a socket.
 pub async fn write(
     caller: &mut SocketCaller<'_>,
     socket: &GuestSocket,
@@ -132,13 +130,12 @@ fn failed(error: Errno) -> WasiFailure {
     number(error).into()
 }
 
-/// The socket that has this descriptor.
 fn find(caller: &mut SocketCaller<'_>, fd: u32) -> Result<Arc<GuestSocket>, Errno> {
     let open = wasi::of(caller).table.get(fd).map_err(|_| Errno::BADF)?;
     open.socket().cloned().ok_or(Errno::NOTSOCK)
 }
 
-/// Addresses and lengths of a call's buffers.
+/// Reads an `iovec` array as pairs of address and length.
 fn buffers(
     caller: &mut SocketCaller<'_>,
     (table, count): (u32, u32),
@@ -159,7 +156,7 @@ fn count(done: Result<u32, Errno>) -> i32 {
     done.map_or_else(|error| -number(error), |count| i32::try_from(count).unwrap_or(i32::MAX))
 }
 
-/// Begins to use the network, if this is the first time.
+/// Loads the network policy on first use.
 fn begin(caller: &mut SocketCaller<'_>) {
     if !caller.data().network.is_used() {
         let policy = caller.data().host.network();
@@ -167,7 +164,7 @@ fn begin(caller: &mut SocketCaller<'_>) {
     }
 }
 
-/// What a refusal says in the log, and to the guest.
+/// Writes a denial's explanation to the call's log, and returns the error for the guest.
 fn refused(caller: &mut SocketCaller<'_>, refusal: NetworkRefusal) -> Errno {
     if let Some(line) = refusal.line {
         caller.data_mut().note(&line);
@@ -242,7 +239,7 @@ async fn connect(caller: &mut SocketCaller<'_>, fd: u32, at: u32) -> SocketCode 
     Ok(code(connected))
 }
 
-/// Sends what is in these buffers: a stream all of it, unless it may not wait.
+/// Sends the contents of an `iovec` array. A blocking TCP socket sends all of it.
 async fn send(
     caller: &mut SocketCaller<'_>,
     socket: &GuestSocket,
@@ -261,7 +258,7 @@ async fn send(
             Err(refusal) => return Ok(Err(refused(caller, refusal))),
         },
     };
-    let waits = flags & DONT_WAIT == 0 && !socket.settings().nonblocking;
+    let blocking = flags & DONT_WAIT == 0 && !socket.settings().nonblocking;
     if socket.protocol == NetworkProtocol::Udp {
         let mut datagram = Vec::new();
         for (at, len) in buffers {
@@ -270,17 +267,20 @@ async fn send(
             }
             datagram.extend(guest::read(caller, at, len)?);
         }
-        return Ok(send_some(caller, socket, &datagram, to, waits).await);
+        return Ok(send_some(caller, socket, &datagram, to, blocking).await);
     }
     let mut sent = 0u32;
     for (mut at, mut len) in buffers {
         while len > 0 {
             let piece = guest::read(caller, at, len.min(MAX_COPY as u32))?;
-            match send_some(caller, socket, &piece, None, waits).await {
+            match send_some(caller, socket, &piece, None, blocking).await {
                 Err(error) if sent == 0 => return Ok(Err(error)),
                 Err(_) => return Ok(Ok(sent)),
-                // No more than the piece has, which is within the memory.
-                Ok(more) => (at, len, sent) = (at + more, len - more, sent.saturating_add(more)),
+                // The address wraps only after a buffer that ends at the top of a 4 GiB memory.
+                Ok(more) => {
+                    (at, len, sent) =
+                        (at.wrapping_add(more), len - more, sent.saturating_add(more));
+                }
             }
         }
     }
@@ -292,16 +292,16 @@ async fn send_some(
     socket: &GuestSocket,
     bytes: &[u8],
     to: Option<SocketAddr>,
-    waits: bool,
+    blocking: bool,
 ) -> Result<u32, Errno> {
     let sent = match socket.send(bytes, to) {
-        Err(Errno::AGAIN) if waits => waits::away(caller, socket.wait_send(bytes, to)).await,
+        Err(Errno::AGAIN) if blocking => waits::away(caller, socket.wait_send(bytes, to)).await,
         done => done,
     };
     sent.map(|sent| u32::try_from(sent).unwrap_or(u32::MAX))
 }
 
-/// Receives into these buffers, and writes who sent it to `from` unless that is 0.
+/// Receives into an `iovec` array. Writes the sender's address to `from`, unless that is 0.
 async fn receive(
     caller: &mut SocketCaller<'_>,
     socket: &GuestSocket,
@@ -314,22 +314,22 @@ async fn receive(
         Err(error) => return Ok(Err(error)),
     };
     let room = buffers.iter().fold(0usize, |sum, (_, len)| sum + *len as usize);
-    let waits = flags & DONT_WAIT == 0 && !socket.settings().nonblocking;
+    let blocking = flags & DONT_WAIT == 0 && !socket.settings().nonblocking;
     let peeks = flags & PEEK != 0;
     let is_stream = socket.protocol == NetworkProtocol::Tcp;
     if is_stream && room == 0 {
         return Ok(Ok(0));
     }
-    let all = is_stream && waits && !peeks && flags & WAIT_ALL != 0;
+    let all = is_stream && blocking && !peeks && flags & WAIT_ALL != 0;
     let mut total = 0;
     loop {
         let most = (room - total).min(MAX_COPY);
         let mut received = socket.receive(most, peeks);
-        if waits && matches!(received, Err(Errno::AGAIN)) && socket.comes_at_once() {
+        if blocking && matches!(received, Err(Errno::AGAIN)) && socket.comes_at_once() {
             received = socket.receive(most, peeks);
         }
         let received = match received {
-            Err(Errno::AGAIN) if waits => {
+            Err(Errno::AGAIN) if blocking => {
                 waits::away(caller, socket.wait_receive(most, peeks)).await
             }
             done => done,
@@ -343,7 +343,8 @@ async fn receive(
             && !caller.data_mut().network.hears(sender)
         {
             if peeks {
-                // Else it would be there for ever.
+                // Consume the rejected datagram, which would otherwise stay at the head of the
+                // queue.
                 drop(socket.receive(0, false));
             }
             continue;
@@ -360,7 +361,7 @@ async fn receive(
     Ok(Ok(u32::try_from(total).unwrap_or(u32::MAX)))
 }
 
-/// Writes bytes into buffers, behind so many that are in them.
+/// Writes `bytes` into the buffers, starting `offset` bytes into them.
 fn scatter(
     caller: &mut SocketCaller<'_>,
     buffers: &[(u32, u32)],
@@ -372,7 +373,7 @@ fn scatter(
         before -= skipped;
         let (part, rest) = bytes.split_at(bytes.len().min(*len as usize - skipped));
         if !part.is_empty() {
-            // Less than `len`, which has 32 bits; an end beyond the memory traps.
+            // `skipped` is less than `len`, so it fits in 32 bits. An out-of-bounds write traps.
             guest::write(caller, at.saturating_add(skipped as u32), part)?;
         }
         bytes = rest;
@@ -394,7 +395,7 @@ async fn look_up(caller: &mut SocketCaller<'_>, name: &str) -> Result<Vec<IpAddr
     Ok(found)
 }
 
-/// An address of the guest's; `None` for that of no family.
+/// Reads a socket address from the guest. Returns `None` for `AF_UNSPEC`.
 fn read_address(caller: &mut SocketCaller<'_>, at: u32) -> wasmtime::Result<Option<SocketAddr>> {
     let mut bytes = [0; ADDRESS];
     guest::read_into(caller, at, &mut bytes)?;

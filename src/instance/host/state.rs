@@ -1,4 +1,5 @@
-//! Imports of module `faasm`: state.
+//! Imports of module `faasm` for shared state. They operate on this node's cached values through
+//! the call's [`StateHost`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,23 +19,23 @@ use crate::state::access::{
     ValueCopy, ValuePart,
 };
 
-/// Flag of `state_get`: fetch what changed, also when a copy is here.
+/// Flag of `state_get`: fetch changes even if the value is already cached.
 pub const PULL: u32 = 1;
-/// Flag of `state_get`: make the value where there is none.
+/// Flag of `state_get`: create the value if it does not exist.
 pub const CREATE: u32 = 2;
-/// Bits of `state_lock`: for writing; of the cluster.
+/// Flags of `state_lock`: an exclusive lock, and a cluster-wide lock.
 const WRITE: u32 = 1;
 const CLUSTER: u32 = 2;
-/// Bytes copied before the others of this worker have their turn.
+/// The bytes copied between yields to the worker's other tasks.
 const PIECE: u32 = 256 << 10;
-/// Longest element to append, in bytes.
+/// The maximum size of an appended element, in bytes.
 const MAX_ELEMENT: u32 = 1 << 20;
 
 type StateCode = wasmtime::Result<i32>;
-/// What an import gives, or an error code; the outer error ends the call.
+/// The result of an import. The inner error is returned to the guest; the outer error fails the
+/// call.
 pub type ImportOutcome<T> = wasmtime::Result<Result<T, Errno>>;
 
-/// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     add_transfers(linker)?;
     imports!(linker, "faasm", |caller| {
@@ -149,12 +150,12 @@ const EINVAL: i32 = -(Errno::Inval as i32);
 const INVALID: i64 = EINVAL as i64;
 const ENOSYS: i32 = -(Errno::NoSys as i32);
 
-/// The call's view of the state.
+/// Returns the call's handle to the state.
 pub fn host(caller: &mut Caller<'_, InstanceState>) -> Result<Arc<dyn StateHost>, Errno> {
     caller.data_mut().views.host().cloned()
 }
 
-/// Polls a wait; when it does wait, the call gives its slot and its turn to others meanwhile.
+/// Awaits a future, releasing the call's run permit only if the future is not ready at once.
 pub async fn resting<T>(
     caller: &mut Caller<'_, InstanceState>,
     wait: impl Future<Output = T>,
@@ -167,7 +168,7 @@ pub async fn resting<T>(
     calls::waiting(caller, wait).await
 }
 
-/// Writes guest memory to the copy here.
+/// Copies guest memory into the cached value, without pushing it.
 pub async fn set(
     caller: &mut Caller<'_, InstanceState>,
     key: &str,
@@ -201,7 +202,7 @@ pub async fn set(
     Ok(Ok(()))
 }
 
-/// Copies a part of a value to guest memory.
+/// Copies a range of a value into guest memory, fetching any part that is not cached.
 pub async fn read(
     caller: &mut Caller<'_, InstanceState>,
     value: &Arc<dyn ValueCopy>,
@@ -225,12 +226,12 @@ pub async fn read(
             }
         }
         let piece = PIECE.min(len - done);
-        let Some(bytes) = buffer.get_mut(..piece as usize) else { break };
+        let bytes = &mut buffer[..piece as usize];
         if let Err(error) = value.read(off + u64::from(done), bytes) {
             return Ok(Err(error));
         }
         if epoch != Some(value.epoch()) {
-            // They may have gone while they were read.
+            // The bytes may have been evicted during the read, so fetch them again.
             continue;
         }
         guest::write(caller, at + done, bytes)?;
@@ -239,7 +240,7 @@ pub async fn read(
     Ok(Ok(()))
 }
 
-/// Sends what was written here.
+/// Sends local changes to the value's primary.
 pub async fn push(
     caller: &mut Caller<'_, InstanceState>,
     key: &str,
@@ -249,7 +250,7 @@ pub async fn push(
     resting(caller, host.push(key, what)).await
 }
 
-/// Makes the copy here equal to the value.
+/// Updates the cached value from its primary.
 pub async fn pull(
     caller: &mut Caller<'_, InstanceState>,
     key: &str,
@@ -259,13 +260,11 @@ pub async fn pull(
     resting(caller, host.pull(key, what)).await
 }
 
-/// The size of a value.
 pub async fn size(caller: &mut Caller<'_, InstanceState>, key: &str) -> Result<u64, Errno> {
     let host = host(caller)?;
     resting(caller, host.size(key)).await
 }
 
-/// Appends one element.
 pub async fn append(
     caller: &mut Caller<'_, InstanceState>,
     key: &str,
@@ -284,7 +283,8 @@ pub async fn append(
     Ok(resting(caller, host.append(key, bytes)).await)
 }
 
-/// Copies the first elements appended, as much as fits; gives how many bytes that is.
+/// Copies the first `elements` appended elements, up to `len` bytes. Returns the number of bytes
+/// copied.
 pub async fn read_appended(
     caller: &mut Caller<'_, InstanceState>,
     key: &str,
@@ -304,13 +304,13 @@ pub async fn read_appended(
     let mut done = 0;
     for piece in pieces {
         guest::write_long(caller, at + done, &piece).await?;
-        // They are no more than `len` bytes in all.
-        done += u32::try_from(piece.len()).unwrap_or_default();
+        // The fragments total at most `len` bytes.
+        done +=
+            u32::try_from(piece.len()).expect("a fragment that was written fits in guest memory");
     }
     Ok(Ok(done))
 }
 
-/// Forgets what was appended.
 pub async fn clear_appended(
     caller: &mut Caller<'_, InstanceState>,
     key: &str,
@@ -319,7 +319,6 @@ pub async fn clear_appended(
     resting(caller, host.clear_appended(key)).await
 }
 
-/// Takes a lock.
 pub async fn lock(
     caller: &mut Caller<'_, InstanceState>,
     key: &str,
@@ -341,7 +340,6 @@ pub async fn lock(
     resting(caller, host.lock(key, reach, mode, limit)).await
 }
 
-/// Releases a lock.
 pub async fn unlock(
     caller: &mut Caller<'_, InstanceState>,
     key: &str,
@@ -373,7 +371,7 @@ fn code(result: Result<(), Errno>) -> StateCode {
     Ok(result.map_or_else(Errno::code, |()| 0))
 }
 
-/// An address or a number of bytes, up to 2^32, or an error below 0.
+/// Returns a 32-bit address or size, or a negative error code.
 fn long(result: Result<u32, Errno>) -> i64 {
     result.map_or_else(|error| i64::from(error.code()), i64::from)
 }

@@ -1,18 +1,18 @@
-//! Keys of values, as guests give them.
+//! Reading state keys from guest memory.
 
 use wasmtime::Caller;
 
 use super::guest;
 use crate::instance::InstanceState;
 
-/// Longest key, in bytes.
+/// The maximum length of a key, in bytes.
 const MAX_KEY: usize = 512;
 
-/// A key, copied out of the guest. It is small: the futures of host calls are moved with it.
+/// A validated key. It is stored on the heap, to keep the futures of host calls cheap to move.
 pub struct GuestKey(String);
 
 impl GuestKey {
-    /// Reads one; `None` when it cannot be a key.
+    /// Returns `None` if the bytes are not a valid key.
     pub fn read(
         caller: &mut Caller<'_, InstanceState>,
         at: u32,
@@ -25,7 +25,7 @@ impl GuestKey {
         Ok(Self::new(guest::read(caller, at, len)?))
     }
 
-    /// Reads one that ends with a NUL; `None` when it cannot be a key.
+    /// Reads a NUL-terminated key. Returns `None` if it is not valid.
     pub fn read_c(
         caller: &mut Caller<'_, InstanceState>,
         at: u32,
@@ -33,15 +33,13 @@ impl GuestKey {
         let size = guest::memory(caller)?.size;
         let room = size.saturating_sub(at as usize).min(MAX_KEY);
         let mut bytes = [0; MAX_KEY];
-        if let Some(bytes) = bytes.get_mut(..room.max(1)) {
-            guest::read_into(caller, at, bytes)?;
-        }
+        guest::read_into(caller, at, &mut bytes[..room.max(1)])?;
         let end = bytes.iter().position(|byte| *byte == 0).unwrap_or(MAX_KEY);
-        // Of one that is as long as can be the NUL is the next byte.
+        // For a key of the maximum length, the NUL is the byte after the buffer.
         if end == room && guest::read(caller, at.saturating_add(room as u32), 1)? != [0] {
             return Ok(None);
         }
-        Ok(Self::new(bytes.get(..end).unwrap_or_default().to_vec()))
+        Ok(Self::new(bytes[..end].to_vec()))
     }
 
     fn new(bytes: Vec<u8>) -> Option<Self> {
@@ -49,7 +47,6 @@ impl GuestKey {
         fine.then(|| String::from_utf8(bytes).ok()).flatten().map(Self)
     }
 
-    /// The key.
     pub fn as_str(&self) -> &str {
         &self.0
     }

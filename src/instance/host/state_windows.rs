@@ -1,4 +1,5 @@
-//! Pointers into copies of values: mapping them, and giving them back.
+//! Zero-copy access to state. A window is a page-aligned range of a cached value that is mapped
+//! into guest memory.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use crate::instance::memory::regions::{FileWindow, RegionKind};
 use crate::memfd::PAGE;
 use crate::state::access::{MissingValue, ValueCopy, ValuePart};
 
-/// A pointer to all of a value; its size is written to the guest.
+/// Returns a pointer to a whole value, and writes its size to `size_ptr` unless that is 0.
 pub async fn get_all(
     caller: &mut Caller<'_, InstanceState>,
     key: &str,
@@ -41,7 +42,7 @@ pub async fn get_all(
     Ok(Ok(pointer))
 }
 
-/// A pointer to a value, or a part of it, and the value's size.
+/// Returns a pointer to a value or to a range of it, and the value's size.
 pub async fn get(
     caller: &mut Caller<'_, InstanceState>,
     key: &str,
@@ -50,7 +51,7 @@ pub async fn get(
     flags: u32,
 ) -> ImportOutcome<(u32, u64)> {
     match get_once(caller, key, part, missing, flags).await? {
-        // There was a copy of a value that is deleted: now there is none, and perhaps another value.
+        // The cached value was deleted and has now been dropped. The key may hold a new value.
         Err(Errno::Stale) => get_once(caller, key, part, missing, flags).await,
         Err(Errno::NoEnt) if missing != MissingValue::Fail => {
             get_once(caller, key, part, missing, flags).await
@@ -59,7 +60,8 @@ pub async fn get(
     }
 }
 
-/// Whether a value has all of a part; if not as it is known here, its owner is asked.
+/// Fails unless the value contains the range. If the cached size is too small, checks with the
+/// primary.
 pub async fn reach(
     caller: &mut Caller<'_, InstanceState>,
     value: &Arc<dyn ValueCopy>,
@@ -69,7 +71,7 @@ pub async fn reach(
     if end > size {
         let more = ValuePart { off: size, len: end - size };
         match resting(caller, value.fill(more, true)).await {
-            // It is only here.
+            // The value exists only on this node, so it cannot have grown.
             Err(Errno::NoEnt) => return Err(Errno::Inval),
             filled => filled?,
         }
@@ -100,7 +102,7 @@ async fn get_once(
     };
     let pulled = flags & PULL != 0 && part.is_none();
     if pulled {
-        // What changed may be its size: that is to be known before it is mapped.
+        // The size may have changed, and must be known before the value is mapped.
         let all = ValuePart { off: 0, len: u64::MAX };
         if let Err(error) = resting(caller, value.fill(all, true)).await {
             return Ok(Err(error));
@@ -116,22 +118,22 @@ async fn get_once(
         Err(error) => return Ok(Err(error)),
     };
     let filled = resting(caller, value.fill(part, flags & PULL != 0 && !pulled)).await;
-    // The value may be shorter than was known.
+    // The fetch may have revealed that the value has shrunk.
     let outside = is_range && part.end().is_ok_and(|end| end > value.size());
     if let Err(error) = filled.and(if outside { Err(Errno::Inval) } else { Ok(()) }) {
-        // What the function had before stays its own.
+        // Keep a mapping that the function already had.
         if is_new {
             release(caller, mapped);
         }
         return Ok(Err(error));
     }
-    // Now that it is here the window counts as filled.
+    // Mark the window as filled, now that its bytes are cached.
     let views = &mut caller.data_mut().views;
     Ok(Ok((views.mapped(key, value.as_ref(), part).unwrap_or(mapped), value.size())))
 }
 
-/// Maps a part of a value, unless it is mapped; gives the pointer, and whether the function did not have
-/// it yet.
+/// Maps a range of a value, unless it is already mapped. Returns the pointer, and whether it is new
+/// to the function.
 async fn map(
     caller: &mut Caller<'_, InstanceState>,
     key: &str,
@@ -158,7 +160,7 @@ async fn map(
         RegionKind::Window(Arc::new(FileWindow { file, off, len, held: Box::new((held, place)) }));
     let address = match heap::map(caller, len, kind).await? {
         Ok(address) => address,
-        // The guest's memory ends before it does.
+        // The window does not fit in the guest's address space.
         Err(Errno::NoMem) => return Ok(Err(Errno::TooBig)),
         Err(error) => return Ok(Err(error)),
     };
@@ -167,7 +169,7 @@ async fn map(
     Ok(pointer.map(|pointer| (pointer, true)))
 }
 
-/// Gives a pointer back.
+/// Releases a pointer, and unmaps its window if no other pointer refers to it.
 pub fn release(caller: &mut Caller<'_, InstanceState>, pointer: u32) -> i32 {
     match caller.data_mut().views.release(pointer) {
         Ok(Some(address)) => {

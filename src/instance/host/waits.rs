@@ -1,4 +1,4 @@
-//! Waits of guests: what the rest of the node hears of them.
+//! Blocking a guest, which releases its run permit.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -8,17 +8,17 @@ use wasmtime::Caller;
 use super::calls;
 use crate::instance::{CallHost, InstanceState};
 
-/// A wait that the calls component knows of; it hears of its end also when the call is cancelled.
+/// Marks a call as blocked until it is dropped, which also happens if the call is cancelled.
 pub struct AwayGuard(Arc<dyn CallHost>);
 
 impl AwayGuard {
-    /// It begins.
     pub fn begin(host: Arc<dyn CallHost>) -> Self {
         host.waiting();
         Self(host)
     }
 
-    /// For a wait of this instance. That of a thread is none of its call, whose scheduler knows when all wait.
+    /// Returns `None` for a guest thread: only the thread scheduler knows when all of a call's
+    /// threads are blocked.
     pub fn of(state: &InstanceState) -> Option<Self> {
         state.thread.is_none().then(|| Self::begin(state.host.clone()))
     }
@@ -30,8 +30,8 @@ impl Drop for AwayGuard {
     }
 }
 
-/// Waits for something that is not there yet; the call's slot is free meanwhile, and other threads have its
-/// resources.
+/// Awaits a future that is expected to block. Meanwhile the call's run permit is released, and its
+/// other threads can use its resources.
 pub async fn away<T>(caller: &mut Caller<'_, InstanceState>, wait: impl Future<Output = T>) -> T {
     let _away = AwayGuard::of(caller.data());
     calls::waiting(caller, wait).await

@@ -1,4 +1,4 @@
-//! What a library says of itself: the room that it needs, and which others. Pure.
+//! Parses a library's memory and table requirements, its dependencies and its data segments.
 
 use std::collections::HashSet;
 
@@ -6,43 +6,44 @@ use wasmparser::{
     BinaryReader, DataKind, Dylink0Subsection, KnownCustom, Operator, Parser, Payload, SymbolFlags,
 };
 
-/// Most libraries that one may need.
+/// The maximum number of direct dependencies of a library.
 const MAX_NEEDED: u32 = 256;
-/// Largest alignment that a library may ask for, as a power of 2.
+/// The base-2 logarithm of the largest alignment that a library may request.
 const MAX_ALIGN: u32 = 16;
 
-/// What a library needs, as its first section says.
+/// The contents of a library's `dylink.0` section, which must be its first.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct LibraryNeeds {
-    /// Bytes of memory for its data.
+    /// The size of its data, in bytes.
     pub memory: u32,
-    /// How its data is aligned, in bytes.
+    /// In bytes.
     pub align: u32,
-    /// Places in the function table.
+    /// The number of function table entries.
     pub functions: u32,
-    /// How those are aligned, in places.
+    /// In table entries.
     pub functions_align: u32,
-    /// The libraries that it needs, by their names.
+    /// The names of the libraries that it depends on.
     pub libraries: Vec<String>,
-    /// What it can do without.
+    /// Imports that may remain undefined.
     pub weak: HashSet<String>,
 }
 
-/// A part of a library's data: where it goes, from the beginning of its memory, and its bytes.
+/// An offset from the library's memory base, and the bytes to place there.
 pub type DataPart<'a> = (u32, &'a [u8]);
 
 impl LibraryNeeds {
-    /// Reads them; the error says why this is no library.
+    /// Fails with a message for `dlerror` if `wasm` is not a shared library.
     pub fn of(wasm: &[u8]) -> Result<Self, String> {
         let mut parts = Parser::new(0).parse_all(wasm);
         let invalid = |error: wasmparser::BinaryReaderError| format!("invalid module: {error}");
-        let no_module = "it is no WebAssembly; faasm-cc -shared makes libraries";
+        let no_module = "not a WebAssembly module; build the library with faasm-cc -shared";
+        let not_shared = "not a shared library; build it with faasm-cc -shared";
         match parts.next() {
             Some(Ok(Payload::Version { .. })) => {}
             _ => return Err(no_module.into()),
         }
         let Some(Ok(Payload::CustomSection(first))) = parts.next() else {
-            return Err("it is a program and no library: make it with faasm-cc -shared".into());
+            return Err(not_shared.into());
         };
         let needs = match first.as_known() {
             KnownCustom::Dylink0(parts) => {
@@ -55,7 +56,7 @@ impl LibraryNeeds {
             _ if first.name() == "dylink" => {
                 Self::older(BinaryReader::new(first.data(), 0)).map_err(invalid)?
             }
-            _ => return Err("it is a program and no library: make it with faasm-cc -shared".into()),
+            _ => return Err(not_shared.into()),
         };
         needs.checked()
     }
@@ -77,7 +78,7 @@ impl LibraryNeeds {
         }
     }
 
-    /// As compilers before LLVM 13 say it.
+    /// Parses the `dylink` section that compilers before LLVM 13 emit.
     fn older(mut section: BinaryReader<'_>) -> wasmparser::Result<Self> {
         let mut needs = Self {
             memory: section.read_var_u32()?,
@@ -92,20 +93,24 @@ impl LibraryNeeds {
         Ok(needs)
     }
 
-    /// Until here alignments are powers of 2.
+    /// Checks the limits, and converts the alignments from base-2 logarithms.
     fn checked(mut self) -> Result<Self, String> {
         if self.align > MAX_ALIGN || self.functions_align > MAX_ALIGN {
-            return Err(format!("it asks for an alignment of more than {} bytes", 1 << MAX_ALIGN));
+            return Err(format!(
+                "the library requires an alignment of more than {} bytes",
+                1 << MAX_ALIGN
+            ));
         }
         if self.libraries.len() > MAX_NEEDED as usize {
-            return Err(format!("it needs more than {MAX_NEEDED} others"));
+            return Err(format!("the library has more than {MAX_NEEDED} dependencies"));
         }
         (self.align, self.functions_align) = (1 << self.align, 1 << self.functions_align);
         Ok(self)
     }
 }
 
-/// The data with which a library begins; `None` where it is not laid out as the linker does it.
+/// Returns a library's initial data, or `None` if the segments are not laid out as the linker emits
+/// them.
 pub fn data_of(wasm: &[u8]) -> Option<Vec<DataPart<'_>>> {
     let mut found = Vec::new();
     for payload in Parser::new(0).parse_all(wasm) {
@@ -116,7 +121,7 @@ pub fn data_of(wasm: &[u8]) -> Option<Vec<DataPart<'_>>> {
             let mut at = 0;
             for step in offset_expr.get_operators_reader() {
                 match step.ok()? {
-                    // Where the memory of the library begins.
+                    // The global is `__memory_base`.
                     Operator::GlobalGet { .. } | Operator::I32Add | Operator::End => {}
                     Operator::I32Const { value } => at = value.cast_unsigned(),
                     _ => return None,
@@ -132,7 +137,7 @@ pub fn data_of(wasm: &[u8]) -> Option<Vec<DataPart<'_>>> {
 mod tests {
     use super::*;
 
-    /// A module with a first section of this name, and then what `rest` has.
+    /// Returns the module `rest`, with a custom section inserted as its first.
     fn module(name: &str, data: &[u8], rest: &str) -> Vec<u8> {
         let rest = wat::parse_str(rest).unwrap();
         let mut wasm = rest[..8].to_vec();
@@ -159,10 +164,10 @@ mod tests {
     #[test]
     fn what_is_no_library_is_an_error_that_says_so() {
         let says = |wasm: &[u8]| LibraryNeeds::of(wasm).unwrap_err();
-        assert!(says(b"\x7fELF").contains("no WebAssembly"));
-        assert!(says(b"").contains("no WebAssembly"));
-        assert!(says(&wat::parse_str("(module)").unwrap()).contains("no library"));
-        assert!(says(&module("name", b"", "(module)")).contains("no library"));
+        assert!(says(b"\x7fELF").contains("not a WebAssembly module"));
+        assert!(says(b"").contains("not a WebAssembly module"));
+        assert!(says(&wat::parse_str("(module)").unwrap()).contains("not a shared library"));
+        assert!(says(&module("name", b"", "(module)")).contains("not a shared library"));
         assert!(says(&module("dylink", b"\x28\x40\x02\x00\x00", "(module)")).contains("alignment"));
         assert!(
             says(&module("dylink", b"\x28\x04\x02\x00\x01\x7fx", "(module)")).contains("invalid")

@@ -1,5 +1,6 @@
-//! What the imports of a library become: what the program exports, what other libraries have, what the host
-//! offers, and values that tell the library where its own and others' data and functions are.
+//! Instantiates a library. Its imports resolve to exports of the program, to exports of other
+//! libraries, to host functions, or to entries of the global offset table (GOT), which hold the
+//! addresses of data and functions.
 
 use wasmtime::{
     AsContextMut, Caller, Extern, ExternType, Func, FuncType, Global, GlobalType, Instance, Module,
@@ -12,48 +13,47 @@ use crate::errno::{CallError, Errno};
 use crate::instance::host::calls::stop;
 use crate::instance::host::heap;
 use crate::instance::{GuestStop, InstanceState};
+use crate::plural::counted;
 
-/// Most values and functions that the host keeps for the libraries of one instance.
+/// The maximum number of globals, tags and stubs that the host creates for one instance's
+/// libraries.
 pub const MAX_VALUES: usize = 1 << 17;
-/// What such a value takes at most, in bytes.
+/// An upper bound on the size of each, in bytes.
 const VALUE: u64 = 300;
-/// Bytes of a name that an error tells.
+/// The maximum length of a symbol name in an error message, in bytes.
 const MAX_NAMED: usize = 150;
-/// Names that an error lists.
+/// The maximum number of symbols in an error message.
 const MAX_LISTED: usize = 5;
-/// Functions that the program has in place of others of the libc's, for libraries: what is to be done at the
-/// end of a library is done when it is closed.
+/// libc functions that libraries get a replacement for, so that a library's exit handlers run when
+/// it is closed.
 const IN_PLACE: [(&str, &str); 1] = [("__cxa_atexit", "faasm_library_atexit")];
 
-/// Where a library goes, and how.
 pub struct LibraryPlace {
-    /// The library.
     pub library: usize,
-    /// Its memory, which is zeros.
+    /// The zero-filled memory that the guest allocated for the library's data.
     pub memory: u32,
-    /// The libraries that it needs.
     pub libraries: Vec<usize>,
-    /// Whether a function that is missing is an error only when it is called.
+    /// Whether an undefined function is an error only when it is called, as with `RTLD_LAZY`.
     pub lazy: bool,
 }
 
-/// What has to be called before anything else of a library, as function pointers; 0 for none.
+/// Function pointers that the guest must call before it uses a library. 0 means none.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub struct LibraryEntries {
-    /// Puts addresses into its data.
+    /// Applies the relocations in the library's data.
     pub relocations: u32,
-    /// Its constructors.
     pub constructors: u32,
 }
 
-/// What C++ calls where it would throw. A program without exceptions ends there, and so do its libraries.
+/// The functions with which C++ throws. They may be undefined: a program built without exceptions
+/// aborts when it throws, and so do its libraries.
 const THROWS: [&str; 2] = ["__cxa_allocate_exception", "__cxa_throw"];
 
-/// What the linker calls those: the first of each that there is.
+/// The linker's names for the initializers, in order of preference.
 const RELOCATIONS: [&str; 1] = ["__wasm_apply_data_relocs"];
 const CONSTRUCTORS: [&str; 2] = ["__wasm_call_ctors", "_initialize"];
 
-/// Makes the instance of a library.
+/// Resolves a library's imports, instantiates it and fills its GOT.
 pub async fn bind(
     caller: &mut Caller<'_, InstanceState>,
     place: LibraryPlace,
@@ -65,7 +65,7 @@ pub async fn bind(
     if let Some(library) = caller.data_mut().libraries.loaded.get_mut(plan.library) {
         library.tried = true;
     }
-    // The linker has what is left of a library's layout done as it starts.
+    // Instantiation calls the start function, in which the linker completes the library's layout.
     heap::enter(caller)?;
     let made = Instance::new_async(caller.as_context_mut(), &plan.module, &plan.imports).await;
     caller.data_mut().callbacks -= 1;
@@ -84,12 +84,12 @@ pub async fn bind(
         .and_then(|()| entries(caller, own)))
 }
 
-/// All that the instance of a library is made of.
+/// Everything needed to instantiate a library.
 struct LibraryPlan {
     library: usize,
     module: Module,
     memory: u32,
-    /// Its places in the function table: the first, and the one behind the last.
+    /// The half-open range of its slots in the function table.
     functions: (u64, u64),
     imports: Vec<Extern>,
     scope: Vec<Provider>,
@@ -101,7 +101,7 @@ impl LibraryPlan {
         let LibraryPlace { library, memory, lazy, libraries: found } = place;
         let libraries = &mut caller.data_mut().libraries;
         let new = libraries.loaded.get_mut(library).filter(|it| !it.tried);
-        let new = new.ok_or("there is no such library to bind")?;
+        let new = new.ok_or("the library is not loaded, or is already bound")?;
         new.libraries = found;
         let (module, needs) = (new.module.module.clone(), new.needs.clone());
         let scope = libraries.scope(Some(library));
@@ -132,30 +132,30 @@ impl LibraryPlan {
     }
 }
 
-/// Whether the call is over, and not only this library refused.
+/// Whether an instantiation error fails the whole call, rather than only the `dlopen`.
 fn ends_call(error: &wasmtime::Error) -> bool {
     error.is::<GuestStop>() || matches!(error.downcast_ref::<Trap>(), Some(Trap::Interrupt))
 }
 
-/// Adds places for functions to the table; the first of them.
+/// Grows the function table by `count` aligned slots, and returns the index of the first.
 fn room(caller: &mut Caller<'_, InstanceState>, count: u32, align: u32) -> Result<u64, String> {
     let table = table(caller)?;
     let from = table.size(&*caller);
     let first = from.next_multiple_of(align.max(1).into());
     let more = first - from + u64::from(count);
-    let full = |_| format!("the function table has no room for its {count} functions");
+    let full = |_| format!("failed to grow the function table by {}", counted(count, "slot"));
     table.grow(caller.as_context_mut(), more, Ref::Func(None)).map_err(full)?;
     Ok(first)
 }
 
-/// A value that is told once the library is there.
+/// A GOT entry, whose value is set after the library has been instantiated.
 struct ToldValue {
     name: String,
     is_function: bool,
     value: Global,
 }
 
-/// Finds what the imports of one library become.
+/// Resolves the imports of one library.
 struct LibraryBinder<'a> {
     scope: Vec<Provider>,
     memory: u32,
@@ -165,12 +165,12 @@ struct LibraryBinder<'a> {
     module: &'a Module,
     told: Vec<ToldValue>,
     missing: Vec<String>,
-    /// One for each type.
+    /// One stub for each function type.
     unused: Vec<(FuncType, Extern)>,
 }
 
 impl LibraryBinder<'_> {
-    /// `None` if it is missing, which is noted.
+    /// Returns `None` for an undefined import, and records it in `missing`.
     fn import(
         &mut self,
         caller: &mut Caller<'_, InstanceState>,
@@ -180,7 +180,7 @@ impl LibraryBinder<'_> {
     ) -> Result<Option<Extern>, String> {
         let found = match (module, ty) {
             ("GOT.mem" | "GOT.func", ExternType::Global(ty)) => {
-                return self.told(caller, name, module == "GOT.func", ty).map(Some);
+                return self.got_entry(caller, name, module == "GOT.func", ty).map(Some);
             }
             ("env", ExternType::Memory(_)) => caller.data().memory.map(Extern::Memory),
             ("env", ExternType::Table(_)) if name == TABLE => table(caller).ok().map(Extern::Table),
@@ -205,7 +205,7 @@ impl LibraryBinder<'_> {
         Ok(found)
     }
 
-    /// What the program or a library exports under a name.
+    /// Returns the first export in scope that has this name and passes `filter`.
     fn exported(
         &self,
         caller: &mut Caller<'_, InstanceState>,
@@ -225,7 +225,7 @@ impl LibraryBinder<'_> {
         let is_function = |it: &Extern| matches!(it, Extern::Func(_));
         let own = self.module.get_export(name).filter(|_| module == "env");
         if matches!(own, Some(ExternType::Func(_))) {
-            return self.unused(caller, name, ty);
+            return self.placeholder(caller, name, ty);
         }
         let found = if module == "env" {
             let in_place = IN_PLACE.iter().find(|(of, _)| *of == name);
@@ -243,11 +243,11 @@ impl LibraryBinder<'_> {
         if !may_lack {
             self.missing.push(name.to_owned());
         }
-        missing(caller, name, ty)
+        undefined_stub(caller, name, ty)
     }
 
-    /// In place of an import that is not used, since the library has such a function itself.
-    fn unused(
+    /// Returns a stub for an import that is never called, because the library defines it too.
+    fn placeholder(
         &mut self,
         caller: &mut Caller<'_, InstanceState>,
         name: &str,
@@ -256,13 +256,13 @@ impl LibraryBinder<'_> {
         if let Some((_, found)) = self.unused.iter().find(|(of, _)| FuncType::eq(of, &ty)) {
             return Ok(found.clone());
         }
-        let made = missing(caller, name, ty.clone())?;
+        let made = undefined_stub(caller, name, ty.clone())?;
         self.unused.push((ty, made.clone()));
         Ok(made)
     }
 
-    /// A value that tells where something is; or 0 for what the library can do without.
-    fn told(
+    /// Creates a GOT entry. That of an undefined weak symbol stays 0.
+    fn got_entry(
         &mut self,
         caller: &mut Caller<'_, InstanceState>,
         name: &str,
@@ -285,17 +285,19 @@ impl LibraryBinder<'_> {
     }
 }
 
-/// Counts something that the host keeps for a library.
+/// Accounts for one more global, tag or stub.
 fn keeps_more(caller: &mut Caller<'_, InstanceState>) -> Result<(), String> {
     let state = caller.data_mut();
     state.libraries.values += 1;
-    if state.libraries.values > MAX_VALUES || !state.growth.charge(VALUE) {
-        return Err(format!("the libraries of one function may use {MAX_VALUES} names"));
+    if state.libraries.values > MAX_VALUES {
+        return Err(format!("the function's libraries use more than {MAX_VALUES} symbols"));
+    }
+    if !state.growth.charge(VALUE) {
+        return Err("the node's guest memory budget is exhausted".into());
     }
     Ok(())
 }
 
-/// A value that stays.
 fn constant(caller: &mut Caller<'_, InstanceState>, value: u64) -> Result<Extern, String> {
     let ty = GlobalType::new(ValType::I32, Mutability::Const);
     let value = u32::try_from(value).unwrap_or(u32::MAX).cast_signed();
@@ -303,7 +305,7 @@ fn constant(caller: &mut Caller<'_, InstanceState>, value: u64) -> Result<Extern
     made.map(Extern::Global).map_err(|error| error.to_string())
 }
 
-/// A kind of exception that the program does not know: all libraries share it.
+/// Returns an exception tag that the program does not define. All libraries share it.
 fn own_tag(
     caller: &mut Caller<'_, InstanceState>,
     name: &str,
@@ -318,28 +320,30 @@ fn own_tag(
     Ok(Extern::Tag(tag))
 }
 
-/// Ends the call when it is called.
-fn missing(
+/// Creates a function that fails the call if it is called.
+fn undefined_stub(
     caller: &mut Caller<'_, InstanceState>,
     name: &str,
     ty: FuncType,
 ) -> Result<Extern, String> {
     keeps_more(caller)?;
-    let name = name.get(..name.floor_char_boundary(MAX_NAMED)).unwrap_or_default();
-    let detail = format!("a library called {name}, which neither the program nor a library has");
+    let name = &name[..name.floor_char_boundary(MAX_NAMED)];
+    let detail =
+        format!("a library called {name}, which is not defined by the program or any library");
     let ends = move |_: Caller<'_, InstanceState>, _: &[Val], _: &mut [Val]| {
         Err(stop(CallError::new(Errno::NoSys, detail.clone())))
     };
     Ok(Func::new(caller.as_context_mut(), ty, ends).into())
 }
 
-/// Whether all definitions of a name mean one thing, as C++ has it of types and of what is static in inline
-/// functions. Of other names a library uses its own, as it does on a workstation.
+/// Whether all definitions of a C++ symbol must resolve to one address: type information, vtables,
+/// and the static variables of inline functions with their guards. For other symbols, a library
+/// prefers its own definition.
 fn is_one(name: &str) -> bool {
     ["_ZTI", "_ZTS", "_ZTV", "_ZZ", "_ZGV"].iter().any(|kind| name.starts_with(kind))
 }
 
-/// Tells a library where everything is.
+/// Sets each GOT entry to the address or table index of its symbol.
 fn tell(
     caller: &mut Caller<'_, InstanceState>,
     own: Provider,

@@ -1,15 +1,15 @@
-//! Libraries that a program loads while it runs: each is one more instance beside the program's, over the
-//! same memory and function table.
+//! Dynamic loading. Each library is an additional wasm instance that shares the program's memory
+//! and function table, following the WebAssembly dynamic linking convention.
 //!
-//! | file | what it decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `about` | what a library needs, as it says itself |
-//! | `own_calls` | which calls stay within it |
-//! | `binding` | what its imports become |
-//! | `names` | what is found under a name, and the name of an address |
+//! | `about` | Parsing a library's `dylink` section and data segments |
+//! | `own_calls` | Binding a library's calls to its own functions before compilation |
+//! | `binding` | Resolving imports and instantiating a library |
+//! | `names` | Symbol lookup by name and by address |
 //!
-//! An instance cannot be given back before the call ends. So a library that the program closed stays, and
-//! is made as new when it is opened again.
+//! A wasm instance cannot be freed before the call completes. A library that the program has closed
+//! therefore stays loaded, and its data is reset if it is opened again.
 
 mod about;
 mod binding;
@@ -24,7 +24,7 @@ use wasmtime::{AsContextMut, Caller, Instance, Tag};
 
 pub use about::LibraryNeeds;
 pub use binding::{LibraryPlace, bind};
-pub use names::{Place, about, find};
+pub use names::{SymbolScope, about, find};
 pub use own_calls::bound;
 
 use super::InstanceState;
@@ -36,70 +36,70 @@ use super::module::{ReadyModule, shared_memory};
 use crate::budget::ByteBudget;
 use crate::id::BlobHash;
 
-/// Most libraries that one instance may load. Each costs its node a place of [`MAX_ALL`].
+/// The maximum number of libraries per instance. Each also counts towards [`MAX_NODE_LIBRARIES`].
 const MAX_LIBRARIES: usize = 256;
-/// Most libraries of all instances of a node at once.
+/// The maximum number of libraries loaded by all instances on a node.
 pub const MAX_ALL: u32 = 8_192;
-/// Largest library, in bytes.
+/// In bytes.
 pub const MAX_SIZE: usize = 64 << 20;
-/// A library of more bytes is hashed apart from the guests.
+/// Libraries larger than this many bytes are hashed off the guest workers.
 const LONG: usize = 256 << 10;
 
-/// Each thread has a function table of its own, and would lack what a library adds to another's.
-const WITH_THREADS: &str = "a program that was built with -pthread or -fopenmp cannot load libraries; \
-                            link the library into it, or build it without threads";
+/// Each thread has its own function table, which would lack the entries that a library adds to
+/// another thread's.
+const WITH_THREADS: &str = "a program built with -pthread or -fopenmp cannot load libraries; \
+                            link the library statically, or build the program without threads";
 
-/// What went wrong, for `dlerror`; or an error that ends the call.
+/// The inner error is the message for `dlerror`; the outer error fails the call.
 pub type LibraryResult<T> = wasmtime::Result<Result<T, String>>;
 
 /// The libraries of one instance.
 pub struct LoadedLibraries {
     modules: Arc<ModuleLoader>,
-    /// Counts those of all instances.
+    /// Counts the libraries of all instances on the node.
     places: Arc<ByteBudget>,
-    /// The program itself, once it is instantiated.
+    /// The main program, once it is instantiated.
     pub program: Option<Instance>,
     loaded: Vec<LoadedLibrary>,
-    /// Where functions are in the table, by what identifies them to the engine.
+    /// The table index of each known function, keyed by its raw `funcref`.
     slots: HashMap<usize, u32>,
-    /// Whether those of the program are among them.
+    /// Whether `table_slots` includes the program's functions.
     knows_program: bool,
-    /// What the program has in place of libraries that it was linked with: its stubs and its copies of data.
+    /// Symbols that always resolve to the program's definition: its stubs for the libraries that it
+    /// was linked against, and its copies of their data.
     linked: HashSet<String>,
-    /// Exceptions that the program itself has not.
+    /// Exception tags that the program does not define.
     tags: HashMap<String, Tag>,
-    /// Values that the host keeps for libraries.
+    /// The number of globals, tags and stubs that the host has created for libraries.
     values: usize,
-    /// What went wrong last.
+    /// The message for `dlerror`.
     pub said: String,
 }
 
-/// One library.
 struct LoadedLibrary {
     hash: BlobHash,
     module: Arc<ReadyModule>,
     needs: LibraryNeeds,
-    /// Whether an instance was made of it, or was to be.
+    /// Whether instantiation was attempted, successfully or not.
     tried: bool,
     bound: Option<Provider>,
-    /// The libraries that it found by name.
+    /// Indices of its direct dependencies.
     libraries: Vec<usize>,
-    /// Whether others find what it has.
+    /// Whether its symbols are in the global scope, as with `RTLD_GLOBAL`.
     shared: bool,
 }
 
-/// An instance in which names are looked up.
+/// An instance that exports symbols: the program or a library.
 #[derive(Debug, Clone, Copy)]
 struct Provider {
     instance: Instance,
-    /// Where its data begins; 0 for the program, whose addresses are whole.
+    /// The address of its data. 0 for the program, whose addresses are absolute.
     memory: u32,
-    /// The library; `None` for the program.
+    /// The library's index, or `None` for the program.
     library: Option<usize>,
 }
 
 impl LoadedLibraries {
-    /// None yet.
     pub fn new(modules: Arc<ModuleLoader>, places: Arc<ByteBudget>) -> Self {
         Self {
             modules,
@@ -115,17 +115,16 @@ impl LoadedLibraries {
         }
     }
 
-    /// For another thread of the same call.
+    /// Returns an empty set for another thread of the same call.
     pub fn sibling(&self) -> Self {
         Self::new(self.modules.clone(), self.places.clone())
     }
 
-    /// What a library says that it needs.
     pub fn needs(&self, library: usize) -> Option<&LibraryNeeds> {
         self.loaded.get(library).map(|it| &it.needs)
     }
 
-    /// From now on others find what this one has, and what it needs.
+    /// Adds a library and its dependencies to the global scope.
     pub fn share(&mut self, library: usize) {
         for provider in self.own_scope(Some(library)) {
             if let Some(shared) = provider.library.and_then(|at| self.loaded.get_mut(at)) {
@@ -134,26 +133,27 @@ impl LoadedLibraries {
         }
     }
 
-    /// From now on only those find it that need it.
+    /// Removes a library from the global scope. Libraries that depend on it still find its symbols.
     pub fn hide(&mut self, library: usize) {
         if let Some(library) = self.loaded.get_mut(library) {
             library.shared = false;
         }
     }
 
-    /// From now on all use what the program has of this name.
+    /// Makes all later lookups of `name` prefer the program's definition.
     pub fn link(&mut self, name: String) {
         if self.linked.len() < binding::MAX_VALUES {
             self.linked.insert(name);
         }
     }
 
-    /// Counts one more; `false` when there may be none.
+    /// Takes a permit for one more library. Returns `false` at the instance's or the node's limit.
     fn takes_place(&self) -> bool {
         self.loaded.len() < MAX_LIBRARIES && self.places.take(1)
     }
 
-    /// Where a name is looked up: in the program and in what is shared, then in a library and in what it needs.
+    /// Returns the lookup order: the program, the global libraries, and then the local scope of
+    /// `library`.
     fn scope(&self, library: Option<usize>) -> Vec<Provider> {
         let shared = self.loaded.iter().filter(|it| it.shared).filter_map(|it| it.bound);
         let whole = |instance| Provider { instance, memory: 0, library: None };
@@ -161,7 +161,7 @@ impl LoadedLibraries {
         program.into_iter().chain(shared).chain(self.own_scope(library)).collect()
     }
 
-    /// A library, what it needs, and what those need: the nearest first.
+    /// Returns a library and its transitive dependencies, in breadth-first order.
     fn own_scope(&self, library: Option<usize>) -> Vec<Provider> {
         let mut order: Vec<usize> = library.into_iter().collect();
         let mut next = 0;
@@ -184,7 +184,7 @@ impl Drop for LoadedLibraries {
     }
 }
 
-/// Compiles a library, unless it is compiled here already, and returns its number. Nothing of it runs yet.
+/// Compiles a library unless it is cached, and returns its index. None of its code runs yet.
 pub async fn load(caller: &mut Caller<'_, InstanceState>, bytes: Vec<u8>) -> LibraryResult<usize> {
     if caller.data().thread.is_some() {
         return Ok(Err(WITH_THREADS.into()));
@@ -203,20 +203,23 @@ pub async fn load(caller: &mut Caller<'_, InstanceState>, bytes: Vec<u8>) -> Lib
         },
     };
     if shared_memory(&module.module).is_some() {
-        return Ok(Err("it was built with -pthread or -fopenmp; build it without".into()));
+        return Ok(Err(
+            "the library was built with -pthread or -fopenmp; rebuild it without threads".into(),
+        ));
     }
     let own = module.module.resources_required();
     if own.num_memories > 0 || own.num_tables > 0 {
-        return Ok(Err("it has a memory or a function table of its own".into()));
+        return Ok(Err("the library defines its own memory or function table".into()));
     }
     let libraries = &mut caller.data_mut().libraries;
-    // It may have been refused before an instance was made, and is tried again.
+    // Reuse the entry of an earlier load that failed before instantiation.
     if let Some(known) = libraries.loaded.iter().position(|it| it.hash == hash && !it.tried) {
         return Ok(Ok(known));
     }
     if !libraries.takes_place() {
-        let why = "a function may load 256 libraries, and all functions of a node some thousands";
-        return Ok(Err(why.into()));
+        return Ok(Err(format!(
+            "too many libraries; the limit is {MAX_LIBRARIES} per call and {MAX_ALL} per node"
+        )));
     }
     let library = LoadedLibrary {
         hash,
@@ -231,7 +234,8 @@ pub async fn load(caller: &mut Caller<'_, InstanceState>, bytes: Vec<u8>) -> Lib
     Ok(Ok(libraries.loaded.len() - 1))
 }
 
-/// Has the data of a library that was closed be as in the beginning; `false` if these are not its bytes.
+/// Restores the initial data of a closed library. Returns `false` if `bytes` is a different
+/// library.
 pub async fn renew(
     caller: &mut Caller<'_, InstanceState>,
     library: usize,
@@ -262,7 +266,7 @@ async fn hashed(
     Ok((waiting(caller, modules.hash(bytes.clone())).await?, bytes))
 }
 
-/// The table of the program, in which libraries have their functions too.
+/// Returns the program's function table, which its libraries share.
 fn table(caller: &mut Caller<'_, InstanceState>) -> Result<wasmtime::Table, String> {
     let program = caller.data().libraries.program;
     let table = program.and_then(|it| it.get_table(caller.as_context_mut(), TABLE));
@@ -271,5 +275,4 @@ fn table(caller: &mut Caller<'_, InstanceState>) -> Result<wasmtime::Table, Stri
     })
 }
 
-/// What the function table is called.
 const TABLE: &str = "__indirect_function_table";

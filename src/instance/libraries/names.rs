@@ -1,47 +1,45 @@
-//! Names and addresses: what is found under a name, where functions are in the table, and what an address
-//! belongs to.
+//! Symbol lookup, by name for `dlsym` and by address for `dladdr`.
 
 use wasmtime::{AsContextMut, Caller, Extern, ExternType, Func, Global, Ref};
 
 use super::{Provider, table};
 use crate::instance::InstanceState;
 
-/// Where a program looks a name up.
+/// Where to look up a symbol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Place {
-    /// In the program and what is shared.
-    Everywhere,
-    /// In what is shared alone.
-    Behind,
-    /// In a library and what it needs.
-    In(usize),
+pub enum SymbolScope {
+    /// The program and the global libraries (`RTLD_DEFAULT`).
+    Global,
+    /// Only the global libraries (`RTLD_NEXT`).
+    Next,
+    /// A library and its dependencies.
+    Library(usize),
 }
 
-/// Whose an address is.
+/// The result of `dladdr`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NamedAddress {
-    /// The library; `None` for the program.
+    /// The library's index, or `None` for the program.
     pub library: Option<usize>,
-    /// The last name at or before it.
+    /// The nearest symbol at or below the requested address.
     pub name: String,
-    /// Where that is.
     pub at: u32,
 }
 
-/// The pointer of what has a name: an address, or a place in the function table.
+/// Returns a symbol's pointer: a memory address for data, or a table index for a function.
 pub fn find(
     caller: &mut Caller<'_, InstanceState>,
-    place: Place,
+    place: SymbolScope,
     name: &str,
 ) -> Result<Option<u32>, String> {
     let libraries = &caller.data().libraries;
     let scope = match place {
-        Place::Everywhere => libraries.scope(None),
-        Place::Behind => {
+        SymbolScope::Global => libraries.scope(None),
+        SymbolScope::Next => {
             libraries.scope(None).into_iter().filter(|it| it.library.is_some()).collect()
         }
-        Place::In(_) if libraries.linked.contains(name) => libraries.scope(None),
-        Place::In(library) => libraries.own_scope(Some(library)),
+        SymbolScope::Library(_) if libraries.linked.contains(name) => libraries.scope(None),
+        SymbolScope::Library(library) => libraries.own_scope(Some(library)),
     };
     for provider in scope {
         if let Some(pointer) = provider.pointer(caller, name)? {
@@ -52,12 +50,11 @@ pub fn find(
 }
 
 impl Provider {
-    /// What it exports under a name.
     pub fn export(self, caller: &mut Caller<'_, InstanceState>, name: &str) -> Option<Extern> {
         self.instance.get_export(caller.as_context_mut(), name)
     }
 
-    /// The pointer of what it exports under a name.
+    /// Returns the pointer of an exported symbol.
     pub fn pointer(
         self,
         caller: &mut Caller<'_, InstanceState>,
@@ -72,14 +69,16 @@ impl Provider {
         }
     }
 
-    /// The address of the data that such a value tells.
+    /// Returns the address of a data symbol, whose exported global holds an offset from the memory
+    /// base.
     pub fn address(self, caller: &mut Caller<'_, InstanceState>, value: Global) -> Option<u32> {
         let at = value.get(caller.as_context_mut()).i32()?;
         Some(self.memory.wrapping_add(at.cast_unsigned()))
     }
 }
 
-/// A function's place in the table, the same whoever asks; it gets one if it has none.
+/// Returns a function's table index, adding it to the table if necessary. The index is always the
+/// same, so that function pointers compare equal.
 pub fn slot(
     caller: &mut Caller<'_, InstanceState>,
     function: Func,
@@ -87,7 +86,7 @@ pub fn slot(
 ) -> Result<u32, String> {
     let table = table(caller)?;
     if of_program && !caller.data().libraries.knows_program {
-        // Libraries' own may be among them; those are known already.
+        // This also scans the libraries' slots, which are already indexed.
         let end = table.size(&*caller);
         know(caller, 0, end)?;
         caller.data_mut().libraries.knows_program = true;
@@ -103,7 +102,7 @@ pub fn slot(
     Ok(at)
 }
 
-/// Notes the functions that are in these places.
+/// Records the table index of each function in `from..end`.
 pub fn know(caller: &mut Caller<'_, InstanceState>, from: u64, end: u64) -> Result<(), String> {
     let table = table(caller)?;
     for at in from..end {
@@ -117,7 +116,8 @@ pub fn know(caller: &mut Caller<'_, InstanceState>, from: u64, end: u64) -> Resu
     Ok(())
 }
 
-/// What is at an address, as far as it has a name.
+/// Returns the symbol at an address. An address below the table's size is taken as a function
+/// pointer.
 pub fn about(
     caller: &mut Caller<'_, InstanceState>,
     address: u32,
@@ -167,7 +167,7 @@ fn data_name(
 ) -> Option<NamedAddress> {
     let mut nearest: Option<NamedAddress> = None;
     if provider.library.is_none() {
-        // Behind the program's data are its heap and what is mapped.
+        // The heap and the mapped regions follow the program's data, and have no symbols.
         let end = provider.pointer(caller, "__heap_base").ok()??;
         if address >= end {
             return None;

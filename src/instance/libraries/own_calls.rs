@@ -1,5 +1,6 @@
-//! The linker has a library import those of its own functions that others may define too, as C++ has many:
-//! inline ones, and members of templates. All definitions do the same, so here such calls go to its own.
+//! The linker makes a library import those of its own functions that other modules may also define,
+//! such as C++ inline functions and template members. All definitions are equivalent, so this
+//! module rewrites such calls to use the library's own, like `-Bsymbolic-functions`.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -7,7 +8,7 @@ use std::ops::Range;
 use wasm_encoder::{CodeSection, Encode, Module, RawSection};
 use wasmparser::{ElementItems, ExternalKind, Operator, Parser, Payload, TypeRef};
 
-/// The library with such calls changed; `None` if it has none. Their imports stay, and are not used.
+/// Returns the rewritten library, or `None` if it has no such imports. The imports remain, unused.
 pub fn bound(wasm: &[u8]) -> Option<Vec<u8>> {
     let own = own_functions(wasm).ok()?;
     if own.is_empty() {
@@ -25,8 +26,8 @@ pub fn bound(wasm: &[u8]) -> Option<Vec<u8>> {
                     | Operator::ReturnCall { function_index }
                     | Operator::RefFunc { function_index } = operator
                     {
-                        // Behind the one byte of the instruction.
-                        uses.extend(own.get(&function_index).map(|own| (at + 1, *own)));
+                        // The function index follows the one-byte opcode.
+                        uses.extend(own.get(&function_index).map(|index| (at + 1, *index)));
                     }
                 }
                 code.raw(&changed(wasm, body.range(), &uses)?);
@@ -41,7 +42,7 @@ pub fn bound(wasm: &[u8]) -> Option<Vec<u8>> {
                     let ElementItems::Functions(functions) = element.ok()?.items else { continue };
                     for function in functions.into_iter_with_offsets() {
                         let (at, function) = function.ok()?;
-                        uses.extend(own.get(&function).map(|own| (at, *own)));
+                        uses.extend(own.get(&function).map(|index| (at, *index)));
                     }
                 }
                 let data = changed(wasm, range, &uses)?;
@@ -57,10 +58,10 @@ pub fn bound(wasm: &[u8]) -> Option<Vec<u8>> {
     Some(module.finish())
 }
 
-/// The number of the section that fills function tables.
 const ELEMENTS: u8 = 9;
 
-/// The functions that a library imports although it has them: what it has, by the import.
+/// Maps the index of each function that the library both imports and defines to that of its
+/// definition.
 fn own_functions(wasm: &[u8]) -> wasmparser::Result<HashMap<u32, u32>> {
     let (mut imported, mut exports) = (Vec::new(), HashMap::new());
     for payload in Parser::new(0).parse_all(wasm) {
@@ -92,13 +93,13 @@ fn own_functions(wasm: &[u8]) -> wasmparser::Result<HashMap<u32, u32>> {
     Ok((0..).zip(&imported).filter_map(own).collect())
 }
 
-/// A part of the module with the numbers at these places replaced.
+/// Copies a range of the module, replacing the function index at each of the given offsets.
 fn changed(wasm: &[u8], part: Range<usize>, uses: &[(usize, u32)]) -> Option<Vec<u8>> {
     let (mut bytes, mut done) = (Vec::with_capacity(part.len()), part.start);
     for (at, number) in uses {
         bytes.extend_from_slice(wasm.get(done..*at)?);
         number.encode(&mut bytes);
-        // All bytes of a number but the last have their highest bit set.
+        // Skip the old LEB128 index, in which every byte but the last has its high bit set.
         done = at + 1 + wasm.get(*at..part.end)?.iter().position(|byte| *byte < 0x80)?;
     }
     bytes.extend_from_slice(wasm.get(done..part.end)?);

@@ -1,4 +1,4 @@
-//! Limits on an instance's memory: its function's own, and the node's budget.
+//! Enforces the function's memory limit and the node's guest memory budget.
 
 use std::sync::Arc;
 
@@ -9,11 +9,11 @@ use crate::errno::{CallError, Errno};
 use crate::instance::engine::TABLE_ELEMENTS;
 use crate::wire::function::FunctionLimits;
 
-/// Initial memory that is not charged to the budget, in bytes: an idle instance touches little of
-/// its stack (4 MiB) and data, and ten thousand of them must fit.
+/// The private memory of each instance that is not charged to the node's budget. An idle instance
+/// touches little of its 4 MiB stack and its data, and ten thousand instances must fit.
 const INITIAL_FREE: u64 = 5 << 20;
 
-/// Why memory was refused last; it explains the trap that often follows.
+/// The limit that denied a request for memory. It explains the trap that often follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MemoryRefusal {
     /// The function's memory limit, in bytes.
@@ -23,25 +23,25 @@ pub enum MemoryRefusal {
 }
 
 impl MemoryRefusal {
-    /// The error of a call that ended for it.
+    /// Returns the error for a call that failed because of this denial.
     pub fn error(self) -> CallError {
         match self {
             Self::Function(limit) => CallError::new(
                 Errno::Limit,
                 format!(
-                    "the function's memory limit of {limit} bytes was reached; raise it at upload \
-                     with --memory"
+                    "the function reached its memory limit of {limit} bytes; raise it with \
+                     --memory when uploading"
                 ),
             ),
             Self::Node(limit) => CallError::new(
                 Errno::NoMem,
-                format!("this node's budget of {limit} bytes for guest memory is used up"),
+                format!("the node's guest memory budget of {limit} bytes is exhausted"),
             ),
         }
     }
 }
 
-/// The account of one instance.
+/// Tracks the memory of one instance.
 pub struct MemoryGrowth {
     limit: u64,
     private: u64,
@@ -52,48 +52,49 @@ pub struct MemoryGrowth {
 }
 
 impl MemoryGrowth {
-    /// Nothing is taken yet; `limit` is the function's, in bytes.
+    /// `limit` is the function's memory limit, in bytes.
     pub fn new(limit: u64, budget: Arc<ByteBudget>) -> Self {
         Self { limit, private: 0, charged: 0, budget, refused: None, region: false }
     }
 
-    /// Why memory was refused last, if it was.
     pub fn refused(&self) -> Option<MemoryRefusal> {
         self.refused
     }
 
-    /// Private memory, in bytes, touched or not.
+    /// Returns the size of the private memory in bytes, including untouched pages.
     pub fn private(&self) -> u64 {
         self.private
     }
 
-    /// While set, growth makes room for a region: it is not private and not counted here.
+    /// While set, growth is for a host region, and is not counted as private memory.
     pub fn for_region(&mut self, on: bool) {
         self.region = on;
     }
 
-    /// Counts a region of the instance's own like memory that it grows by itself; `false` when it is refused.
+    /// Counts a private region like memory that the guest grew itself. Returns `false` if a limit
+    /// denies it.
     pub fn take(&mut self, bytes: u64) -> bool {
         let taken = self.grow(bytes);
         self.refused = taken.err().or(self.refused);
         taken.is_ok()
     }
 
-    /// Counts such a region no more.
+    /// Reverses [`add_private`](Self::add_private).
     pub fn give(&mut self, bytes: u64) {
         let before = self.private.max(INITIAL_FREE);
         self.private = self.private.saturating_sub(bytes);
         self.discharge(before - self.private.max(INITIAL_FREE));
     }
 
-    /// Charges bytes that the host keeps for the guest; `false` when the budget refuses.
+    /// Charges the node's budget for bytes that the host holds for the guest. Returns `false` if
+    /// the budget is exhausted.
     pub fn charge(&mut self, bytes: u64) -> bool {
         let taken = self.budget.take(bytes);
         self.charged += if taken { bytes } else { 0 };
         taken
     }
 
-    /// Gives such bytes back.
+    /// Reverses [`charge`](Self::charge).
     pub fn discharge(&mut self, bytes: u64) {
         let bytes = bytes.min(self.charged);
         self.charged -= bytes;
@@ -122,8 +123,9 @@ impl ResourceLimiter for MemoryGrowth {
         desired: usize,
         maximum: Option<usize>,
     ) -> wasmtime::Result<bool> {
-        // wasmtime refuses these after us; what cannot be is not charged. Growth that the kernel
-        // then refuses stays charged until the end of the call, within the function's limit.
+        // wasmtime rejects such growth only after calling the limiter, so do not charge for it.
+        // Growth that the kernel rejects stays charged until the call completes, within the
+        // function's limit.
         if maximum.is_some_and(|most| desired > most) || desired as u64 > FunctionLimits::MAX_MEMORY
         {
             return Ok(false);
@@ -176,7 +178,7 @@ mod tests {
         assert!(growth.grow(4 * MIB).is_ok());
         assert_eq!(budget.used(), 3 * MIB);
         assert_eq!(growth.grow(2 * MIB), Err(MemoryRefusal::Node(4 * MIB)));
-        // So does a region, while it is there.
+        // A private region is also charged while it exists.
         assert!(growth.take(MIB) && !growth.take(MIB));
         growth.give(MIB);
         assert_eq!((budget.used(), growth.private()), (3 * MIB, INITIAL_FREE + 3 * MIB));

@@ -1,8 +1,8 @@
-//! Makes the memory of an instance that ended as it was in the beginning, and keeps the pages that small functions
-//! touch: the next instance then faults none of them in.
+//! Resets the memory of a terminated instance to its initial contents. The few pages that a small
+//! function touches stay resident, so that the next instance does not fault them in.
 //!
-//! wasmtime does the same again, but passes over pages that the kernel swaps out or moves at that moment. So nothing
-//! may be left to it.
+//! wasmtime resets the memory too, but skips pages that the kernel is swapping out or migrating at
+//! that moment. This module must therefore reset every page itself.
 
 use std::io;
 use std::sync::OnceLock;
@@ -12,39 +12,39 @@ use super::mapping::discard;
 use super::touched::{TouchedPages, touched};
 use crate::instance::engine::{KEPT_PAGES, SMALL_PAGE};
 
-/// Pages from a memory's start on whose first contents are remembered, at 16 bytes each.
+/// The number of leading pages whose initial contents can be recorded, at a cost of 16 bytes each.
 const KNOWN_PAGES: usize = 4096;
-/// Most pages of a module that are copied: those with its data that it writes to.
+/// The maximum number of non-zero pages copied per module. These are data pages that it writes to.
 const COPIED_PAGES: usize = 64;
-/// Ranges that the kernel names at once.
 const RANGES: usize = 32;
 
 type SmallPage = [u8; SMALL_PAGE];
 
-/// What a module's memory holds before its first instruction, as far as instances wrote over it.
+/// The initial contents of those pages of a module's memory that instances have touched.
 #[derive(Debug)]
 pub struct FirstPages {
-    /// `None` for zeros.
+    /// `None` for a page of zeros.
     known: Box<[OnceLock<Option<Box<SmallPage>>>]>,
-    /// Pages that the memory has in the beginning; what it grows by is zeros.
+    /// The initial size of the memory, in pages. All later pages start as zeros.
     count: usize,
     copied: AtomicUsize,
 }
 
 impl FirstPages {
-    /// Of a memory that begins with `bytes` bytes. What is in them is learnt when instances end.
+    /// `bytes` is the initial size of the memory. Contents are recorded as instances are reset.
     pub fn new(bytes: usize) -> Self {
         let count = bytes / SMALL_PAGE;
         let known = (0..count.min(KNOWN_PAGES)).map(|_| OnceLock::new()).collect();
         Self { known, count, copied: AtomicUsize::new(0) }
     }
 
-    /// Bytes that it may take.
+    /// Returns an upper bound on its heap usage, in bytes.
     pub fn size(&self) -> usize {
         size_of_val(&*self.known) + COPIED_PAGES.min(self.count) * SMALL_PAGE
     }
 
-    /// What a page holds: `None` if that is not known, and otherwise `None` for zeros.
+    /// Returns `None` if the page's initial contents are unknown, and `Some(None)` if they are
+    /// zeros.
     fn get(&self, page: usize) -> Option<Option<&SmallPage>> {
         if page >= self.count {
             return Some(None);
@@ -60,15 +60,15 @@ impl FirstPages {
         }
         let Ok(bytes) = bytes.try_into() else { return };
         let has_room = self.copied.fetch_add(1, Ordering::Relaxed) < COPIED_PAGES;
-        // Another instance may have learnt the same by now.
+        // Another instance may have recorded the page concurrently.
         if !has_room || place.set(Some(Box::new(bytes))).is_err() {
             self.copied.fetch_sub(1, Ordering::Relaxed);
         }
     }
 }
 
-/// Makes the whole memory of an instance of this module as it was in the beginning. Nothing may be mapped in it any
-/// more. After an error its contents are not known.
+/// Restores the initial contents of an instance's whole memory. All regions must already be
+/// unmapped. After an error, the contents are unspecified.
 pub fn clean(memory: &mut [u8], first: &FirstPages) -> io::Result<()> {
     let start = memory.as_ptr().addr();
     let (mut at, mut room) = (0, KEPT_PAGES);
@@ -101,12 +101,12 @@ pub fn clean(memory: &mut [u8], first: &FirstPages) -> io::Result<()> {
     give_back(&mut memory[at..])
 }
 
-/// Has the kernel take pages back; they hold what they held when they were mapped.
+/// Returns pages to the kernel, which restores their initial contents on the next access.
 fn give_back(pages: &mut [u8]) -> io::Result<()> {
     if pages.is_empty() {
         return Ok(());
     }
-    // SAFETY: nobody else refers to these pages. The memory is mapped privately, so that the next access finds zeros,
-    // or the module's own data. Test: `nothing_of_a_guest_reaches_the_next_one`.
+    // SAFETY: the borrow is exclusive. The mapping is private, so the next access finds zeros or
+    // the module's data. Test: `nothing_of_a_guest_reaches_the_next_one`.
     unsafe { discard(pages.as_mut_ptr(), pages.len()) }
 }

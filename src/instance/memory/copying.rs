@@ -1,19 +1,21 @@
-//! Long copies between the memories of guests, as fast wherever the two ranges lie.
+//! Large copies between guest memories, at a speed that does not depend on alignment.
 //!
-//! The C library copies them with `rep movsb`. AMD's processors take four times as long for that if the target begins
-//! 1 to 31 bytes further into its page than the source. That is where a guest's `malloc` puts the second of two arrays
-//! whose length is a multiple of a page.
+//! libc copies large ranges with `rep movsb`. On AMD processors, that is four times slower if the
+//! target's offset in its page is 1 to 31 bytes greater than the source's. A guest's `malloc`
+//! produces exactly this layout for two consecutive arrays whose size is a multiple of the page
+//! size.
 
 use std::arch::asm;
 
 use crate::instance::engine::SMALL_PAGE;
 
-/// Bytes from which the C library may use that instruction.
+/// The size from which libc may use `rep movsb`, in bytes.
 const LONG: usize = 2 << 10;
-/// The first distance within a page at which it is quick again.
+/// The smallest positive difference in page offset at which `rep movsb` is fast.
 const NEAR: usize = 32;
 
-/// What is read before any of it is written, in the registers that all processors of its kind have.
+/// The unit of the copy loop. It fits in the registers that every processor of the architecture
+/// has.
 #[cfg(target_arch = "x86_64")]
 type Block = [std::arch::x86_64::__m128i; 8];
 #[cfg(not(target_arch = "x86_64"))]
@@ -26,14 +28,14 @@ type Block = [u128; 8];
 pub unsafe fn copy(from: *const u8, to: *mut u8, len: usize) {
     let blocks = if is_slow(from.addr(), to.addr(), len) { len / size_of::<Block>() } else { 0 };
     let done = blocks * size_of::<Block>();
-    // SAFETY: the caller answers for both ranges; the blocks and the rest are within them, and any bytes are a block.
-    // Blocks are copied only between ranges that do not overlap. The assembly is empty.
-    // Test: `the_same_bytes_are_copied_wherever_the_ranges_lie`.
+    // SAFETY: the caller guarantees that both ranges are valid. The blocks and the remainder lie
+    // within them, and any bit pattern is a valid block. Blocks are copied only between disjoint
+    // ranges. The assembly is empty. Test: `copies_are_correct_at_every_alignment`.
     unsafe {
         for block in 0..blocks {
             let bytes = from.cast::<Block>().add(block).read_unaligned();
             to.cast::<Block>().add(block).write_unaligned(bytes);
-            // Keeps the compiler from making this loop a call of the C library.
+            // Prevents the compiler from turning this loop into a call to `memcpy`.
             asm!("", options(nostack, preserves_flags));
         }
         std::ptr::copy(from.add(done), to.add(done), len - done);
@@ -61,7 +63,8 @@ mod tests {
                     let (mut memory, mut expected) = (before.clone(), before.clone());
                     expected.copy_within(from..from + len, to);
                     let start = memory.as_mut_ptr();
-                    // SAFETY: `copy_within` has found both ranges within a vector as long as this one.
+                    // SAFETY: `copy_within` has checked both ranges against a vector of the same
+                    // length.
                     unsafe { copy(start.add(from), start.add(to), len) };
                     assert!(memory == expected, "{len} bytes from {from} to {to}");
                 }

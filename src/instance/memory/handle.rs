@@ -1,7 +1,7 @@
-//! The only way to an instance's memory from outside its own host calls: for another rank's copy,
-//! for the network that fills a buffer, for a shard that answers. Whoever uses it holds a counted
-//! [`MemoryPin`]. The end of the instance refuses new pins, waits until none is left, and only then
-//! un-maps.
+//! Access to an instance's memory from outside its own host calls, for example by another rank's
+//! copy, a network receive or a shard's response. Every access holds a counted [`MemoryPin`]. A
+//! terminating instance rejects new pins, waits for the existing ones, and only then unmaps its
+//! memory.
 
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,28 +9,25 @@ use std::time::{Duration, Instant};
 
 use super::pins::PinCount;
 
-/// Longest range of one pin, in bytes: the copy takes about 100 µs, and so long may the end of an
-/// instance have to wait for it.
+/// The maximum size of a pin, in bytes. Copying this much takes about 100 µs, which bounds how long
+/// a terminating instance waits.
 pub const MAX_PIN: usize = 1 << 20;
-/// A pin held this long is a bug that cannot be survived: the memory must not be un-mapped under
-/// it, and the slot cannot be used again.
+/// A pin held for this long is a fatal bug: the memory cannot be unmapped while it is pinned, so
+/// the pool slot cannot be reused.
 const STUCK: Duration = Duration::from_secs(30);
 
 /// Why a range cannot be pinned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PinError {
-    /// The instance ended, or is ending.
-    #[error("the instance has ended")]
+    #[error("the instance has terminated")]
     Gone,
-    /// Not within the accessible memory.
     #[error("the range is outside the instance's memory")]
     OutOfBounds,
-    /// More than [`MAX_PIN`] bytes.
     #[error("at most {MAX_PIN} bytes can be pinned at once")]
     TooLong,
 }
 
-/// An instance's memory, as others see it.
+/// A handle to an instance's memory that other threads can use.
 #[derive(Debug)]
 pub struct MemoryHandle {
     pins: PinCount,
@@ -39,37 +36,36 @@ pub struct MemoryHandle {
 }
 
 impl MemoryHandle {
-    /// Opens the memory at `base`, of which `len` bytes are accessible.
+    /// Creates a handle to the memory at `base`, of which `len` bytes are accessible.
     ///
     /// # Safety
-    /// `base` must be the start of an instance's memory that stays mapped, at least `len` bytes
-    /// of it readable and writable, until [`MemoryHandle::close`] returned.
+    /// `base` must be the start of an instance's memory. At least `len` bytes of it must stay
+    /// mapped, readable and writable until [`MemoryHandle::close`] returns.
     pub unsafe fn open(base: *mut u8, len: usize) -> Self {
         Self { pins: PinCount::new(), base: base as usize, len: AtomicUsize::new(len) }
     }
 
-    /// Notes that the memory grew; it never shrinks and never moves.
+    /// Records that the memory has grown. It never shrinks or moves.
     ///
     /// # Safety
-    /// As for [`MemoryHandle::open`], for this length.
+    /// As for [`MemoryHandle::open`], with the new length.
     pub unsafe fn grown(&self, len: usize) {
-        // Nearly always it did not grow since it was asked last.
+        // Avoid the atomic write in the common case that the size is unchanged.
         if self.len.load(Ordering::Relaxed) < len {
             self.len.fetch_max(len, Ordering::Release);
         }
     }
 
-    /// Bytes that are accessible.
+    /// Returns the number of accessible bytes.
     pub fn len(&self) -> u64 {
         self.len.load(Ordering::Acquire) as u64
     }
 
-    /// Whether none are.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Pins `len` bytes at offset `at`.
+    /// Pins `len` bytes at `offset`.
     pub fn pin(&self, at: u64, len: usize) -> Result<MemoryPin<'_>, PinError> {
         if len > MAX_PIN {
             return Err(PinError::TooLong);
@@ -85,21 +81,25 @@ impl MemoryHandle {
         Ok(MemoryPin { door: self, start: self.base + at, len, _not_send: PhantomData })
     }
 
-    /// Lets nobody in any more, and returns when nobody is within.
+    /// Rejects new pins, and waits until all existing ones are dropped.
     pub fn close(&self) {
         self.pins.close();
         let begun = Instant::now();
         while !self.pins.idle() {
             std::thread::yield_now();
             if begun.elapsed() > STUCK {
-                tracing::error!("a copy never ended in the memory of an instance that did");
+                tracing::error!(
+                    "timed out waiting for a copy to unpin a terminated instance's memory; \
+                     aborting"
+                );
                 std::process::abort();
             }
         }
     }
 }
 
-/// A range that stays mapped while this lives. It cannot cross an await: it is not `Send`.
+/// A range that stays mapped while the pin exists. It is not `Send`, so it cannot be held across an
+/// `await`.
 #[derive(Debug)]
 pub struct MemoryPin<'a> {
     door: &'a MemoryHandle,
@@ -109,47 +109,45 @@ pub struct MemoryPin<'a> {
 }
 
 impl MemoryPin<'_> {
-    /// Its length in bytes.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether it is of no bytes.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Copies bytes in, as many as fit; gives their number.
+    /// Copies as many bytes as fit into the range, and returns their number.
     pub fn write(&self, from: &[u8]) -> usize {
         let len = from.len().min(self.len);
-        // SAFETY: start..start+len is within the accessible memory (checked by `pin`), which stays
-        // mapped while this pin is counted (`MemoryHandle::open`). Others may write there at the same
-        // time: no reference to it is made, and a torn byte order is the guest's own matter.
-        // Test: `copies_never_meet_an_unmapped_memory`.
+        // SAFETY: `pin` checked that the range is accessible, and it stays mapped while this pin is
+        // counted (see `MemoryHandle::open`). Others may write to it concurrently, but no reference
+        // is created, and a torn write affects only the guest. Test:
+        // `copies_never_meet_an_unmapped_memory`.
         unsafe { std::ptr::copy_nonoverlapping(from.as_ptr(), self.start as *mut u8, len) };
         len
     }
 
-    /// Copies the bytes of another range, which may overlap with this one, as many as fit.
+    /// Copies as many bytes as fit from another pin. The ranges may overlap.
     pub fn copy(&self, from: &MemoryPin<'_>) {
         let len = from.len.min(self.len);
         // SAFETY: both ranges are mapped, as in `write`; `copy` allows them to overlap.
         unsafe { super::copying::copy(from.start as *const u8, self.start as *mut u8, len) };
     }
 
-    /// Copies bytes out, as many as fit; gives their number.
+    /// Copies as many bytes as fit out of the range, and returns their number.
     pub fn read(&self, into: &mut [u8]) -> usize {
         let len = into.len().min(self.len);
-        // SAFETY: as in `write`; `into` is ours alone.
+        // SAFETY: as in `write`; `into` is borrowed exclusively.
         unsafe { std::ptr::copy_nonoverlapping(self.start as *const u8, into.as_mut_ptr(), len) };
         len
     }
 
-    /// Copies all its bytes to the end of a vector.
+    /// Appends the whole range to a vector.
     pub fn append_to(&self, into: &mut Vec<u8>) {
         into.reserve(self.len);
-        // SAFETY: as in `read`; `reserve` has made room for the bytes, and all of them are written
-        // before they count. Test: `a_pin_is_appended_behind_what_a_vector_has`.
+        // SAFETY: as in `read`. The capacity was reserved, and all bytes are written before
+        // `set_len`. Test: `append_to_extends_the_vector`.
         unsafe {
             let end = into.as_mut_ptr().add(into.len());
             std::ptr::copy_nonoverlapping(self.start as *const u8, end, self.len);
@@ -157,13 +155,13 @@ impl MemoryPin<'_> {
         }
     }
 
-    /// Copies out the bytes from `at` on; nothing, and `false`, when they are not all within.
+    /// Fills `into` from `offset`. Returns `false`, and copies nothing, if that is out of bounds.
     #[inline]
     pub fn get(&self, at: usize, into: &mut [u8]) -> bool {
         if !self.has(at, into.len()) {
             return false;
         }
-        // SAFETY: as in `read`; `has` has seen that all are within this pin.
+        // SAFETY: as in `read`; the bounds were checked above.
         for_size(into.len(), |len| unsafe {
             let from = (self.start + at) as *const u8;
             std::ptr::copy_nonoverlapping(from, into.as_mut_ptr(), len);
@@ -171,13 +169,13 @@ impl MemoryPin<'_> {
         true
     }
 
-    /// Copies bytes in from `at` on.
+    /// Copies `from` to `offset`. Returns `false`, and copies nothing, if that is out of bounds.
     #[inline]
     pub fn put(&self, at: usize, from: &[u8]) -> bool {
         if !self.has(at, from.len()) {
             return false;
         }
-        // SAFETY: as in `get`.
+        // SAFETY: as in `read_at`.
         for_size(from.len(), |len| unsafe {
             let into = (self.start + at) as *mut u8;
             std::ptr::copy_nonoverlapping(from.as_ptr(), into, len);
@@ -189,16 +187,17 @@ impl MemoryPin<'_> {
         at.checked_add(len).is_some_and(|end| end <= self.len)
     }
 
-    /// Copies out pieces of `each` bytes, the first at `at` and the others `stride` apart, until
-    /// `into` is full; nothing, and `false`, when they are not all within, or do not fill it.
+    /// Fills `into` with elements that start at `offset` and are `stride` bytes apart. Returns
+    /// `false`, and copies nothing, if any is out of bounds or `into` does not hold a whole number
+    /// of elements.
     pub fn gather(&self, at: usize, stride: isize, each: usize, into: &mut [u8]) -> bool {
         let Some(count) = self.pieces(at, stride, each, into.len()) else { return false };
         let from = self.start + at;
         for_size(each, |len| {
             for n in 0..count {
                 let place = from.wrapping_add_signed(stride.wrapping_mul(n.cast_signed()));
-                // SAFETY: `pieces` has seen that all are within this pin, as in `write`, and that
-                // `into` has room for `count` of them.
+                // SAFETY: as in `write`. `count_elements` checked that all elements are within this
+                // pin, and that `into` holds `count` of them.
                 unsafe {
                     let to = into.as_mut_ptr().add(n * len);
                     std::ptr::copy_nonoverlapping(place as *const u8, to, len);
@@ -208,7 +207,7 @@ impl MemoryPin<'_> {
         true
     }
 
-    /// Copies such pieces in.
+    /// The inverse of [`gather`](Self::gather).
     pub fn scatter(&self, at: usize, stride: isize, each: usize, from: &[u8]) -> bool {
         let Some(count) = self.pieces(at, stride, each, from.len()) else { return false };
         let to = self.start + at;
@@ -225,7 +224,7 @@ impl MemoryPin<'_> {
         true
     }
 
-    /// How many such pieces are in `len` bytes, if those are all within.
+    /// Returns the number of elements in `len` bytes, if it is whole and all are within the pin.
     fn pieces(&self, at: usize, stride: isize, each: usize, len: usize) -> Option<usize> {
         let count = len.checked_div(each)?;
         let first = isize::try_from(at).ok()?;
@@ -237,8 +236,8 @@ impl MemoryPin<'_> {
     }
 }
 
-/// Runs a loop with the size of a piece known to the compiler, where that is a usual one: a copy
-/// is then one instruction.
+/// Specialises `copy` for common element sizes, so that each element is copied with a single
+/// instruction.
 #[inline(always)]
 fn for_size(each: usize, copies: impl FnOnce(usize)) {
     match each {
@@ -265,7 +264,7 @@ mod tests {
     #[test]
     fn pieces_at_a_stride_are_copied_only_where_all_are_within() {
         let mut memory: Vec<u8> = (0..100).collect();
-        // SAFETY: the vector outlives the door's use, and nothing else touches it meanwhile.
+        // SAFETY: the vector outlives all uses of the handle, and is not accessed concurrently.
         let door = unsafe { MemoryHandle::open(memory.as_mut_ptr(), 100) };
         let pin = door.pin(10, 50).unwrap();
         let mut read = [0; 6];
@@ -294,7 +293,7 @@ mod tests {
     #[test]
     fn a_pin_is_appended_behind_what_a_vector_has() {
         let mut memory: Vec<u8> = (0..100).collect();
-        // SAFETY: the vector outlives the door's use, and nothing else touches it meanwhile.
+        // SAFETY: the vector outlives all uses of the handle, and is not accessed concurrently.
         let door = unsafe { MemoryHandle::open(memory.as_mut_ptr(), 100) };
         let mut bytes = vec![9];
         door.pin(10, 90).unwrap().append_to(&mut bytes);
@@ -304,7 +303,7 @@ mod tests {
     #[test]
     fn only_what_is_accessible_can_be_pinned_and_only_while_open() {
         let mut memory = vec![0u8; 100];
-        // SAFETY: the vector outlives the door's use, and nothing else touches it meanwhile.
+        // SAFETY: the vector outlives all uses of the handle, and is not accessed concurrently.
         let door = unsafe { MemoryHandle::open(memory.as_mut_ptr(), 60) };
         let pin = door.pin(50, 10).unwrap();
         assert_eq!(pin.write(&[7; 20]), 10);

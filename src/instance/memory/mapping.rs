@@ -1,4 +1,4 @@
-//! Changing what is mapped in an instance's memory.
+//! Wrappers for the `mmap` and `madvise` calls on an instance's memory.
 
 use std::io;
 use std::os::fd::AsFd;
@@ -7,41 +7,43 @@ use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap, mmap_anonymous};
 
 use crate::memfd::Memfd;
 
-/// Maps `len` bytes of `file`, from `off` on, at `at`, shared with all who map them.
+/// Maps `len` bytes of `file`, starting at `off`, as a shared mapping at `address`.
 ///
 /// # Safety
-/// `at..at+len` must be whole pages within the accessible part of one live instance's memory, of
-/// which no reference exists, `off` whole pages, and `off + len` at most the length of `file`.
+/// The target must be whole pages in the accessible part of a live instance's memory, and no
+/// reference to it may exist. `off` must be page-aligned, and `off + len` must not exceed the
+/// length of `file`.
 pub unsafe fn map_shared(at: *mut u8, len: usize, file: &Memfd, off: u64) -> io::Result<()> {
     let protection = ProtFlags::READ | ProtFlags::WRITE;
     let flags = MapFlags::SHARED | MapFlags::FIXED;
-    // SAFETY: the caller answers for the range; wasm code and raw copies go on working over the
-    // new pages, all of them within the file, so that no access gets SIGBUS (`Memfd` cannot
-    // shrink). Test: `one_byte_values_do_not_fault_and_cannot_shrink`.
+    // SAFETY: the caller guarantees that the range is valid. Wasm code and raw copies keep working
+    // on the new pages. All of them are within the file, and a `Memfd` cannot shrink, so no access
+    // raises SIGBUS. Test: `one_byte_values_do_not_fault_and_cannot_shrink`.
     unsafe { mmap(at.cast(), len, protection, flags, file.as_fd(), off)? };
     Ok(())
 }
 
-/// Maps fresh zeros at `at`, as the rest of the memory is.
+/// Replaces a range with private zero-filled pages.
 ///
 /// # Safety
 /// As for [`map_shared`].
 pub unsafe fn map_zeros(at: *mut u8, len: usize) -> io::Result<()> {
     let protection = ProtFlags::READ | ProtFlags::WRITE;
     let flags = MapFlags::PRIVATE | MapFlags::FIXED | MapFlags::NORESERVE;
-    // SAFETY: the caller answers for the range. What was mapped there stays with its other users.
-    // Test: `a_shared_region_never_reaches_the_next_instance`.
+    // SAFETY: the caller guarantees that the range is valid. Other users of the previous mapping
+    // are unaffected. Test: `a_shared_region_never_reaches_the_next_instance`.
     unsafe { mmap_anonymous(at.cast(), len, protection, flags)? };
     Ok(())
 }
 
-/// Makes zeros of memory that nothing is mapped in, and gives it back until it is touched again.
+/// Frees the physical pages of a range. The next access finds the contents of a fresh mapping,
+/// which are zeros for anonymous memory.
 ///
 /// # Safety
-/// As for [`map_shared`]; what is there must be anonymous and private.
+/// As for [`map_shared`]. The range must be mapped privately.
 pub unsafe fn discard(at: *mut u8, len: usize) -> io::Result<()> {
-    // SAFETY: the caller answers for the range; the next access finds zeros, as behind a new mapping.
-    // Test: `what_a_program_gives_back_is_the_nodes_again`.
+    // SAFETY: the caller guarantees that the range is valid, and it stays mapped. Test:
+    // `what_a_program_gives_back_is_the_nodes_again`.
     unsafe { madvise(at.cast(), len, Advice::LinuxDontNeed)? };
     Ok(())
 }

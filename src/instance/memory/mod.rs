@@ -1,12 +1,12 @@
-//! The memory of an instance.
+//! The linear memory of an instance.
 //!
-//! | file | what it decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `regions`, `mapping` | what is mapped where |
-//! | `handle`, `pins` | who may copy from or to it, also while the instance ends |
-//! | `copying` | how long ranges are copied between two of them |
-//! | `budget` | how much there may be |
-//! | `cleaning`, `touched` | how it becomes clean for the next instance |
+//! | `regions`, `mapping` | Regions that the host maps into the memory |
+//! | `handle`, `pins` | Access from other threads, which is safe while the instance terminates |
+//! | `copying` | Large copies between two memories |
+//! | `budget` | Limits on growth |
+//! | `cleaning`, `touched` | Resetting the memory for the next instance |
 
 pub(super) mod budget;
 pub(super) mod cleaning;

@@ -1,6 +1,6 @@
-//! The counter behind [`memory`](crate::instance::memory::handle): how many copies touch an instance's memory, and
-//! whether more may begin. It is on its own, over the atomics of `super::sync`, so that the loom
-//! test can run it in every order of two threads.
+//! The counter behind a [memory handle](crate::instance::memory::handle): the number of pins, and
+//! whether new ones are allowed. It is a separate file that uses the atomics of `super::sync`, so
+//! that a loom test can check its interleavings.
 
 use super::sync::atomic::{AtomicU64, Ordering};
 
@@ -13,13 +13,12 @@ pub struct PinCount {
 }
 
 impl PinCount {
-    /// Open, with no pin.
     pub fn new() -> Self {
         Self { state: AtomicU64::new(0) }
     }
 
-    /// Takes a pin; `false` when closed. What was written before the closing is then not to be
-    /// touched any more.
+    /// Takes a pin. Returns `false` if the counter is closed, in which case the memory must not be
+    /// accessed.
     pub fn pin(&self) -> bool {
         let mut state = self.state.load(Ordering::Relaxed);
         while state & CLOSED == 0 {
@@ -33,17 +32,18 @@ impl PinCount {
         false
     }
 
-    /// Gives a pin back. Its copies happen before whatever follows a `true` of [`PinCount::idle`].
+    /// Releases a pin. Its accesses happen before [`PinCount::is_drained`] returns `true`.
     pub fn unpin(&self) {
-        self.state.fetch_sub(1, Ordering::Release);
+        let previous = self.state.fetch_sub(1, Ordering::Release);
+        debug_assert!(previous & !CLOSED != 0, "released a pin that was not taken");
     }
 
-    /// Lets no further pin be taken.
+    /// Rejects all further pins.
     pub fn close(&self) {
         self.state.fetch_or(CLOSED, Ordering::AcqRel);
     }
 
-    /// Whether it is closed and every pin is gone, for ever then.
+    /// Whether the counter is closed and has no pins. Once true, this stays true.
     pub fn idle(&self) -> bool {
         self.state.load(Ordering::Acquire) == CLOSED
     }

@@ -1,5 +1,5 @@
-//! The one owner of an instance's address space above its initial memory: which ranges the host
-//! made there, what is mapped in them, and that nothing of it is left when the slot is used again.
+//! Manages the address ranges that the host adds to an instance's memory and the regions mapped in
+//! them. It ensures that no shared mapping remains when the pool slot is reused.
 
 use std::any::Any;
 use std::io;
@@ -9,29 +9,26 @@ use std::sync::Arc;
 use super::mapping::{discard, map_shared, map_zeros};
 use crate::memfd::{Memfd, PAGE};
 
-/// A page of the machine, in bytes.
+/// The host's page size, in bytes.
 const SMALL_PAGE: u64 = 4096;
 
-/// What a region holds.
 #[derive(Debug, Clone)]
 pub enum RegionKind {
-    /// Memory of the instance's own.
+    /// Private memory from `mmap`.
     Private,
-    /// The same, where the program moves its break.
+    /// Private memory reserved for the program break.
     Break,
-    /// A part of a file that others map too.
     Window(Arc<FileWindow>),
 }
 
-/// A part of a file that others map too.
+/// A shared mapping of part of a file.
 pub struct FileWindow {
-    /// The file.
     pub file: Arc<Memfd>,
-    /// Where in it, in whole pages.
+    /// The offset in the file, in bytes. Must be a multiple of the wasm page size.
     pub off: u64,
-    /// How much, in whole pages.
+    /// The length in bytes. Must be a multiple of the wasm page size.
     pub len: u64,
-    /// Dropped once nobody has the window mapped.
+    /// Dropped when the window is no longer mapped.
     pub held: Box<dyn Any + Send + Sync>,
 }
 
@@ -42,7 +39,7 @@ impl std::fmt::Debug for FileWindow {
 }
 
 impl RegionKind {
-    /// The file behind it, from where on, and how many bytes of it.
+    /// Returns the backing file, with the offset and length of the mapped part.
     fn file(&self) -> Option<(&Memfd, u64, u64)> {
         match self {
             Self::Private | Self::Break => None,
@@ -51,23 +48,22 @@ impl RegionKind {
     }
 }
 
-/// One range in use.
 #[derive(Debug)]
 struct MemoryRegion {
     range: Range<u64>,
     kind: RegionKind,
 }
 
-/// Ranges used and free, in bytes from the start of the memory. Pure.
+/// A first-fit allocator of address ranges, as byte offsets into the memory.
 #[derive(Debug, Default)]
 struct RegionTable {
     used: Vec<MemoryRegion>,
-    /// Ordered by start; no two touch.
+    /// Sorted by start. Adjacent ranges are merged.
     free: Vec<Range<u64>>,
 }
 
 impl RegionTable {
-    /// Takes `len` bytes (whole pages) from what is free, the first that fits.
+    /// Allocates `len` bytes, which must be whole pages.
     fn take(&mut self, len: u64, kind: RegionKind) -> Option<Range<u64>> {
         let at = self.free.iter().position(|free| free.end - free.start >= len)?;
         let start = self.free[at].start;
@@ -78,7 +74,7 @@ impl RegionTable {
         Some(range)
     }
 
-    /// Frees the region that starts here.
+    /// Frees the region that begins at `start`.
     fn remove(&mut self, start: u64) -> Option<MemoryRegion> {
         let at = self.used.iter().position(|region| region.range.start == start)?;
         let region = self.used.swap_remove(at);
@@ -86,7 +82,8 @@ impl RegionTable {
         Some(region)
     }
 
-    /// Frees whole pages in the middle of a private region; `false` when they are not all in one.
+    /// Frees whole pages of a private region. Returns `false` unless they all lie in one such
+    /// region.
     fn cut(&mut self, part: Range<u64>) -> bool {
         let pages = part.start.is_multiple_of(PAGE) && part.end.is_multiple_of(PAGE);
         let holds = |it: &MemoryRegion| {
@@ -107,8 +104,12 @@ impl RegionTable {
         true
     }
 
-    /// Adds a free range, joined with its neighbours.
+    /// Adds a free range, and merges it with its neighbours.
     fn add(&mut self, range: Range<u64>) {
+        debug_assert!(
+            self.free.iter().all(|free| free.end <= range.start || range.end <= free.start),
+            "{range:?} overlaps a range that is already free"
+        );
         let at = self.free.partition_point(|free| free.start < range.start);
         self.free.insert(at, range);
         self.free.dedup_by(|next, before| {
@@ -125,26 +126,27 @@ impl RegionTable {
 #[derive(Debug, Default)]
 pub struct InstanceRegions {
     table: RegionTable,
-    /// Where the memory starts in this process; set before the first mapping.
+    /// The host address of the memory. Set before the first mapping.
     base: usize,
 }
 
 impl InstanceRegions {
-    /// Adds a range that the memory was just grown by.
+    /// Adds a range by which the memory has just grown.
     pub fn grown(&mut self, range: Range<u64>) {
         self.table.add(range);
     }
 
-    /// Bytes of whole pages that a region of `bytes` bytes takes; `None` when that is too many.
+    /// Rounds a size up to whole wasm pages, and to at least one. Returns `None` on overflow.
     pub fn pages(bytes: u64) -> Option<u64> {
         bytes.max(1).checked_next_multiple_of(PAGE)
     }
 
-    /// Maps a region into free space; `Ok(None)` when the memory must first grow.
+    /// Maps a region into free space. Returns `Ok(None)` if the memory must grow first.
     ///
     /// # Safety
-    /// `base` must be the start of the memory of the live instance that these regions belong to,
-    /// and every range given to [`InstanceRegions::grown`] accessible in it; no reference into it exists.
+    /// `base` must be the start of the memory of the live instance that owns these regions. Every
+    /// range passed to [`InstanceRegions::add_range`] must be accessible in it, and no reference
+    /// into it may exist.
     pub unsafe fn map(
         &mut self,
         base: *mut u8,
@@ -163,9 +165,8 @@ impl InstanceRegions {
         let Some(range) = self.table.take(len, kind.clone()) else { return Ok(None) };
         self.base = base as usize;
         let Some((file, off, _)) = kind.file() else { return Ok(Some(range)) };
-        // SAFETY: the range came from `grown`, so it is accessible memory of this instance, in
-        // whole wasm pages; from `off` on the file has as many bytes, as was checked above. The
-        // caller answers for `base`.
+        // SAFETY: the range came from `add_range`, so it consists of whole accessible wasm pages of
+        // this instance. The file's length was checked above. The caller guarantees `base`.
         let mapped = unsafe { map_shared(self.at(&range), length(&range), file, off) };
         if let Err(error) = mapped {
             self.table.remove(range.start);
@@ -174,21 +175,21 @@ impl InstanceRegions {
         Ok(Some(range))
     }
 
-    /// Bytes of the region of the instance's own memory that starts here, if one does.
+    /// Returns the size of the private region that begins at `start`, if there is one.
     pub fn private(&self, start: u64) -> Option<u64> {
         let mut used = self.table.used.iter();
         let found = used.find(|region| region.range.start == start)?;
         matches!(found.kind, RegionKind::Private).then_some(found.range.end - start)
     }
 
-    /// Frees whole pages of the instance's own memory, also a part of a region; `false` when they are not
-    /// all in one. They must have been discarded.
+    /// Frees whole pages of a private region, which must already have been discarded. Returns
+    /// `false` unless they all lie in one such region.
     pub fn release_part(&mut self, part: Range<u64>) -> bool {
         self.table.cut(part)
     }
 
-    /// Makes zeros of pages of 4 KiB of the instance's own memory, and gives what they took to the kernel;
-    /// `false` when they are not all in one region.
+    /// Zeroes whole 4 KiB pages and returns their physical memory to the kernel. Returns `false`
+    /// unless they all lie in one region that is not shared.
     pub fn discard(&self, part: Range<u64>) -> bool {
         let holds = |it: &MemoryRegion| {
             it.range.start <= part.start && part.end <= it.range.end && it.kind.file().is_none()
@@ -197,22 +198,24 @@ impl InstanceRegions {
         if !pages || part.is_empty() || !self.table.used.iter().any(holds) {
             return false;
         }
-        // SAFETY: the part is within a region of the memory at `base` that no file is mapped in, and whose
-        // instance lives as long as these regions do.
+        // SAFETY: the range lies in an anonymous region of the memory at `base`, whose instance
+        // outlives these regions.
         let discarded = unsafe { discard(self.at(&part), length(&part)) };
-        discarded.inspect_err(|error| tracing::warn!(%error, "memory was not given back")).is_ok()
+        discarded
+            .inspect_err(|error| tracing::warn!(%error, "failed to discard guest memory"))
+            .is_ok()
     }
 
-    /// Un-maps the region that starts here; its addresses are zeros, and free. `false` when none
-    /// starts here.
+    /// Unmaps and frees the region that begins at `start`, leaving zeros. Returns `false` if there
+    /// is none.
     pub fn release(&mut self, start: u64) -> bool {
         let Some(region) = self.table.remove(start) else { return false };
         self.clear(&region.range);
         true
     }
 
-    /// Un-maps what is shared. Must be done before the slot is used again: the pool's own reset
-    /// leaves a shared mapping in place, and the next instance would see it.
+    /// Unmaps all shared regions. This must happen before the pool slot is reused: the pool's own
+    /// reset leaves shared mappings in place, and the next instance would see them.
     pub fn release_all(&mut self) {
         let regions = std::mem::take(&mut self.table).used;
         for region in regions.iter().filter(|region| region.kind.file().is_some()) {
@@ -221,12 +224,12 @@ impl InstanceRegions {
     }
 
     fn clear(&self, range: &Range<u64>) {
-        // SAFETY: the range was mapped by `map` in the memory at `base`, whose instance lives as
-        // long as these regions do (`WasmInstance` drops them first).
+        // SAFETY: `map` mapped this range in the memory at `base`, whose instance outlives these
+        // regions (`WasmInstance` drops them first).
         let cleared = unsafe { map_zeros(self.at(range), length(range)) };
         if let Err(error) = cleared {
-            // Going on would show one user's memory to another.
-            tracing::error!(%error, "a region could not be un-mapped");
+            // Continuing would expose one user's memory to another.
+            tracing::error!(%error, "failed to unmap a region of guest memory; aborting");
             std::process::abort();
         }
     }

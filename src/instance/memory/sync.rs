@@ -1,6 +1,5 @@
-//! The atomics of `pins`; its loom test brings loom's instead.
+//! The atomics that `pins` uses. Its loom test substitutes loom's.
 
 pub mod atomic {
-    //! As in `std::sync`.
     pub use std::sync::atomic::{AtomicU64, Ordering};
 }

@@ -1,4 +1,4 @@
-//! Which pages of this process have contents of their own, as the kernel knows it.
+//! Finds the pages that this process has touched, with the `PAGEMAP_SCAN` ioctl of Linux 6.7.
 
 use std::fs::File;
 use std::io;
@@ -7,19 +7,17 @@ use std::sync::LazyLock;
 
 use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
 
-/// Where the kernel answers; it needs Linux 6.7. It stays that of the process that opened it, so a node must not fork
-/// and go on in its child.
+/// The descriptor always refers to the process that opened it, so a node must not fork and continue
+/// in the child.
 static PAGES: LazyLock<io::Result<File>> = LazyLock::new(|| File::open("/proc/self/pagemap"));
 
-/// `PAGEMAP_SCAN`.
 const SCAN: Opcode = opcode::read_write::<ScanOrder>(b'f', 16);
-/// The page is one of a file, unchanged.
+/// An unmodified page of a file.
 const FILE: u64 = 1 << 2;
-/// The page is in memory.
 const PRESENT: u64 = 1 << 3;
-/// The page is swapped out, or is being moved.
+/// The page is swapped out or is being migrated.
 const SWAPPED: u64 = 1 << 4;
-/// The page is the one of zeros that all share.
+/// The kernel's shared zero page.
 const ZEROS: u64 = 1 << 5;
 
 /// `struct pm_scan_arg`.
@@ -40,7 +38,7 @@ struct ScanOrder {
     return_mask: u64,
 }
 
-/// Pages beside each other; `struct page_region`.
+/// A run of consecutive pages: `struct page_region`.
 #[repr(C)]
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TouchedPages {
@@ -50,19 +48,20 @@ pub struct TouchedPages {
 }
 
 impl TouchedPages {
-    /// Their addresses; none where the kernel filled in nothing.
+    /// Returns their addresses. The range is empty if the kernel did not fill in this entry.
     pub fn range(&self) -> Range<usize> {
         self.start as usize..self.end as usize
     }
 
-    /// Whether they were read only, and are zeros.
+    /// Whether the pages have only been read, and map the shared zero page.
     pub fn are_zeros(&self) -> bool {
         self.categories & ZEROS != 0
     }
 }
 
-/// Finds the pages within `range` that are no unchanged ones of a file, wherever the kernel has them: in memory, on
-/// their way, or swapped out. Ends after `most` pages, or when `into` is full; gives the address up to which it looked.
+/// Finds the pages in `range` that are resident, migrating or swapped out, except for unmodified
+/// file pages. Stops after `max_pages` pages or when `into` is full, and returns the address
+/// reached.
 pub fn touched(range: Range<usize>, most: usize, into: &mut [TouchedPages]) -> io::Result<usize> {
     into.fill(TouchedPages::default());
     let file = PAGES.as_ref().map_err(|error| io::Error::from(error.kind()))?;
@@ -79,9 +78,10 @@ pub fn touched(range: Range<usize>, most: usize, into: &mut [TouchedPages]) -> i
         return_mask: ZEROS,
         ..ScanOrder::default()
     };
-    // SAFETY: the order is laid out as the kernel has it, and says its size. The kernel reads page tables, and writes
-    // to the order and to at most `vec_len` places of `into`, both ours alone; any bytes are valid in them.
-    // Test: `pages_are_found_wherever_they_are`.
+    // SAFETY: the arguments have the kernel's layout and state their own size. The kernel reads
+    // page tables, and writes only to the arguments and to at most `vec_len` entries of `into`.
+    // Both are borrowed exclusively, and any bit pattern is valid in them. Test:
+    // `the_scan_finds_written_pages_and_zero_pages`.
     unsafe { ioctl(file, Updater::<SCAN, _>::new(&mut order))? };
     Ok(order.walk_end as usize)
 }
@@ -98,9 +98,9 @@ mod tests {
     fn pages_are_found_wherever_they_are() {
         const PAGE: usize = 4096;
         let (protection, flags) = (ProtFlags::READ | ProtFlags::WRITE, MapFlags::PRIVATE);
-        // SAFETY: the kernel chooses where; nobody un-maps it.
+        // SAFETY: the kernel chooses the address, and the range is never unmapped.
         let fresh = unsafe { mmap_anonymous(null_mut(), 64 * PAGE, protection, flags) }.unwrap();
-        // SAFETY: all of it is mapped, and nobody else knows it.
+        // SAFETY: the whole range is mapped, and there is no other reference to it.
         let memory = unsafe { std::slice::from_raw_parts_mut(fresh.cast::<u8>(), 64 * PAGE) };
         let from = fresh.addr();
         for page in [3, 4, 40] {
@@ -117,7 +117,7 @@ mod tests {
         let all: Vec<_> = found.iter().take(3).map(pages).collect();
         assert_eq!(all, [(3..5, false), (20..21, true), (40..41, false)]);
         assert!(found[3].range().is_empty());
-        // No more than was asked for, and no more than there is room for.
+        // The scan stops at the page limit, and when the output is full.
         assert_eq!(touched(from..end, 1, &mut found).unwrap(), from + 4 * PAGE);
         assert_eq!(pages(&found[0]), (3..4, false));
         let reached = touched(from..end, 100, &mut found[..1]).unwrap();

@@ -1,5 +1,5 @@
-//! Where one call may connect to, and what its log says of the rest. Pure: the names that were looked up, and what
-//! the machine knows of an address, are passed in.
+//! Decides whether a call may connect to an address, and explains denials. This module performs no
+//! I/O: the caller supplies lookup results and whether an address is local.
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
@@ -8,40 +8,39 @@ use std::sync::Arc;
 use super::rules::{self, NetworkProtocol, NetworkRule, NetworkTarget};
 use crate::id::Name;
 
-/// Most addresses of which it is known for which name they were found; the oldest are forgotten.
+/// The maximum number of remembered lookup results. The oldest are evicted first.
 const MAX_FOUND: usize = 1024;
 
-/// What a call may connect to: what its function names, within what its user may name.
+/// The access rules of one call. A destination must be allowed for both its function and its user.
 pub struct NetworkAccess {
     user: Name,
     function_rules: Vec<NetworkRule>,
-    /// `None` for anything.
+    /// `None` if the user is unrestricted.
     user_rules: Option<Vec<NetworkRule>>,
     nodes: Vec<IpAddr>,
     found: VecDeque<(IpAddr, Arc<str>)>,
 }
 
 impl NetworkAccess {
-    /// For a function with these rules, of a user who may name those.
     pub fn new(
         user: Name,
         function: &[String],
         user_rules: Option<Vec<NetworkRule>>,
         nodes: Vec<IpAddr>,
     ) -> Self {
-        // They were checked when it was uploaded: what is none now, allows nothing.
+        // The rules were validated at upload. One that no longer parses allows nothing.
         let function_rules = function.iter().filter_map(|text| text.parse().ok()).collect();
         let nodes = nodes.into_iter().map(rules::plain).collect();
         Self { user, function_rules, user_rules, nodes, found: VecDeque::new() }
     }
 
-    /// Whether a name may be looked up; an error is the line for the log.
+    /// Checks whether a name may be resolved. The error is a line for the call's log.
     pub fn check_name(&self, name: &str) -> Result<(), String> {
         let allows = |rules: &[NetworkRule]| rules::names(rules, name);
-        self.decide(allows, &format!("{name} was not looked up"), &format!("{name}:PORT"))
+        self.decide(allows, &format!("lookup of {name} denied"), &format!("{name}:PORT"))
     }
 
-    /// These addresses were found for a name.
+    /// Records the addresses to which a name resolved, so that rules for the name apply to them.
     pub fn learn(&mut self, name: &str, addresses: &[IpAddr]) {
         let name: Arc<str> = name.into();
         for address in addresses {
@@ -54,8 +53,8 @@ impl NetworkAccess {
         self.found.drain(..over);
     }
 
-    /// Whether it may connect there; an error is the line for the log. `is_local` says that this machine has the
-    /// address.
+    /// Checks whether the call may connect to `address`. `is_local` means that the address belongs
+    /// to this machine. The error is a line for the call's log.
     pub fn check(
         &self,
         address: SocketAddr,
@@ -74,7 +73,7 @@ impl NetworkAccess {
             NetworkProtocol::Tcp => place.to_string(),
             NetworkProtocol::Udp => format!("{place}/udp"),
         };
-        self.decide(allows, &format!("no connection to {place} ({protocol})"), &rule)
+        self.decide(allows, &format!("connection to {place} ({protocol}) denied"), &rule)
     }
 
     fn decide(
@@ -85,14 +84,15 @@ impl NetworkAccess {
     ) -> Result<(), String> {
         if !allows(&self.function_rules) {
             return Err(format!(
-                "faasm: {refused}: the function was uploaded without a rule that allows it; \
-                 `faasm upload --net {rule}` would\n"
+                "faasm: {refused}: the function has no network rule that allows it; add one \
+                 with `faasm upload --net {rule}`\n"
             ));
         }
         if self.user_rules.as_ref().is_some_and(|rules| !allows(rules)) {
             return Err(format!(
-                "faasm: {refused}: {user} may not name it; an admin allows it with `faasm user set \
-                 {user} --net {rule}`, or for all users with the setting function.network\n",
+                "faasm: {refused}: user {user} has no network rule that allows it; an admin can \
+                 add one with `faasm user set {user} --net {rule}`, or for all users with the \
+                 setting function.network\n",
                 user = self.user
             ));
         }
@@ -124,7 +124,7 @@ mod tests {
         assert!(why.contains("faasm user set alice --net [2001:db8::1]:443`"), "{why}");
         assert!(tcp(&access(&["*:443"], Some(&[])), "192.0.2.1:443").is_err());
         let own = access(&["127.0.0.1:80"], None);
-        assert!(tcp(&own, "127.0.0.1:80").is_err(), "no user may name it unasked");
+        assert!(tcp(&own, "127.0.0.1:80").is_err(), "loopback requires a user rule");
         let own = access(&["127.0.0.1:80"], Some(&["127.0.0.0/8:*"]));
         assert_eq!(tcp(&own, "[::ffff:127.0.0.1]:80"), Ok(()));
     }
@@ -138,8 +138,8 @@ mod tests {
         assert!(tcp(&access, "192.0.2.2:443").is_err());
         access
             .learn("api.example.org", &["127.0.0.1".parse().unwrap(), "10.0.0.2".parse().unwrap()]);
-        assert!(tcp(&access, "127.0.0.1:443").is_err(), "a name never leads to this machine");
-        assert!(tcp(&access, "10.0.0.2:443").is_err(), "nor to a node");
+        assert!(tcp(&access, "127.0.0.1:443").is_err(), "a name must never allow this machine");
+        assert!(tcp(&access, "10.0.0.2:443").is_err(), "a name must never allow a cluster node");
         let many: Vec<IpAddr> =
             (0..2000u32).map(|n| IpAddr::V4((0x0b00_0000 + n).into())).collect();
         access.learn("other.example.org", &many);

@@ -1,10 +1,9 @@
-//! What the kernel says of sockets, in WASI's numbers.
+//! Translates the host's socket errors to WASI error numbers.
 
 use std::io::ErrorKind;
 
 use rustix::io::Errno;
 
-/// The kernel's error, and WASI's number for it.
 const NUMBERS: [(Errno, i32); 36] = [
     (Errno::ACCESS, 2),
     (Errno::ADDRINUSE, 3),
@@ -43,15 +42,14 @@ const NUMBERS: [(Errno, i32); 36] = [
     (Errno::PROTOTYPE, 67),
     (Errno::TIMEDOUT, 73),
 ];
-/// For all others: an input or output error.
+/// Used for all other errors.
 const OTHER: i32 = 29;
 
-/// WASI's number for an error.
 pub fn number(error: Errno) -> i32 {
     NUMBERS.iter().find(|(known, _)| *known == error).map_or(OTHER, |(_, number)| *number)
 }
 
-/// What the kernel said, in an error of the standard library. Runtimes say by themselves that a wait is not over.
+/// Extracts the errno of an I/O error. tokio's own `WouldBlock` errors carry none.
 pub fn of_io(error: &std::io::Error) -> Errno {
     match error.kind() {
         ErrorKind::WouldBlock => Errno::AGAIN,
@@ -70,7 +68,7 @@ mod tests {
         assert_eq!(
             of_io(&ErrorKind::WouldBlock.into()),
             Errno::AGAIN,
-            "without the kernel's number"
+            "WouldBlock has no OS error code"
         );
         assert_eq!(of_io(&Errno::CONNRESET.into()), Errno::CONNRESET);
         assert!(NUMBERS.iter().all(|(_, number)| (1..=76).contains(number)));

@@ -1,4 +1,4 @@
-//! The network as one instance has it.
+//! The network state of one instance.
 
 use std::collections::HashSet;
 use std::io::ErrorKind;
@@ -17,16 +17,14 @@ use crate::id::Name;
 use crate::quota::MappingPermit;
 use crate::wire::function::FunctionEntry;
 
-/// How often the log says what was refused: a program may try for ever.
+/// Limits the log lines about denials, because a program may retry forever.
 const MOST_TOLD: usize = 10;
-/// Most places of which it is known that they are allowed.
+/// The maximum size of the cache of allowed destinations.
 const MAX_ALLOWED: usize = 1024;
 
-/// Why something was refused, and the line for the log, if there is one.
 pub struct NetworkRefusal {
-    /// What the guest is told.
     pub error: Errno,
-    /// What its log says.
+    /// An explanation for the call's log.
     pub line: Option<String>,
 }
 
@@ -36,15 +34,16 @@ impl From<Errno> for NetworkRefusal {
     }
 }
 
-/// How a name is looked up.
+/// The next step of a name lookup.
 pub enum NameLookup {
-    /// Not at all: these are its addresses.
+    /// The name is local, so no query is needed.
     Known(Vec<IpAddr>),
-    /// By asking, with this place.
+    /// Query the resolver while holding this permit.
     Ask(MappingPermit),
 }
 
-/// The network of an instance. It costs nothing until a socket is made.
+/// The network state of an instance. It allocates nothing until the instance first uses the
+/// network.
 pub struct GuestNetwork {
     node: Arc<NodeNetwork>,
     entry: Arc<FunctionEntry>,
@@ -60,17 +59,15 @@ struct UsedNetwork {
 }
 
 impl GuestNetwork {
-    /// For a call of this user's function.
     pub fn new(node: Arc<NodeNetwork>, entry: Arc<FunctionEntry>, user: Name) -> Self {
         Self { node, entry, user, used: None }
     }
 
-    /// Whether it was used, and so needs no policy any more.
     pub fn is_used(&self) -> bool {
         self.used.is_some()
     }
 
-    /// Begins to use it, under this policy.
+    /// Must be called before any other operation.
     pub fn begin(&mut self, policy: NetworkPolicy) {
         let function = &self.entry.settings.network;
         let user_rules = self.node.user_rules(&policy);
@@ -83,7 +80,7 @@ impl GuestNetwork {
         }));
     }
 
-    /// Makes a socket.
+    /// Creates a socket, within the user's socket quota.
     pub fn open(&mut self, protocol: NetworkProtocol, is_v6: bool) -> Result<GuestSocket, Errno> {
         let used = self.used.as_ref().ok_or(Errno::IO)?;
         let permit = self.node.sockets.take(self.user.as_str()).ok_or(Errno::MFILE)?;
@@ -91,7 +88,7 @@ impl GuestNetwork {
         GuestSocket::open(protocol, is_v6, SocketShare { permit, pace, metrics })
     }
 
-    /// The address to connect to for this one, if that is allowed.
+    /// Checks a destination against the rules, and returns the address to connect to.
     pub fn check(
         &mut self,
         address: SocketAddr,
@@ -114,7 +111,7 @@ impl GuestNetwork {
         }
     }
 
-    /// Whether a datagram from there may be received: only who may be asked may answer.
+    /// Whether to accept a datagram. The sender must be an allowed destination.
     pub fn hears(&mut self, from: SocketAddr) -> bool {
         let Some(used) = self.used.as_mut() else { return false };
         let protocol = NetworkProtocol::Udp;
@@ -122,7 +119,7 @@ impl GuestNetwork {
             || used.access.check(from, protocol, is_local(from.ip())).is_ok()
     }
 
-    /// How to look a name up, if that is allowed.
+    /// Checks that a name may be resolved, and returns how to resolve it.
     pub fn look_up(&mut self, name: &str) -> Result<NameLookup, NetworkRefusal> {
         if let Some(addresses) = resolve::local(name) {
             return Ok(NameLookup::Known(addresses));
@@ -135,7 +132,7 @@ impl GuestNetwork {
         Ok(NameLookup::Ask(permit.ok_or(Errno::AGAIN)?))
     }
 
-    /// These addresses were found for a name.
+    /// Records the addresses to which a name resolved.
     pub fn learn(&mut self, name: &str, addresses: &[IpAddr]) {
         if let Some(used) = &mut self.used {
             used.access.learn(name, addresses);
@@ -152,7 +149,7 @@ impl GuestNetwork {
     }
 }
 
-/// Where the kernel takes a connection to this address: an unspecified one is this machine.
+/// Returns the address that the kernel would connect to: an unspecified address means loopback.
 fn reached(address: SocketAddr) -> SocketAddr {
     let ip = match rules::plain(address.ip()) {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) if address.is_ipv4() => IpAddr::V4(Ipv4Addr::LOCALHOST),
@@ -163,11 +160,11 @@ fn reached(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(ip, address.port())
 }
 
-/// Whether this machine has the address: only then can a socket be bound to it.
+/// Whether the address belongs to this machine, which is tested by binding a socket to it.
 fn is_local(address: IpAddr) -> bool {
     match UdpSocket::bind((rules::plain(address), 0)) {
         Ok(_) => true,
-        // Any other error tells nothing: then it must be named.
+        // Any other error is inconclusive, so fail closed and require an explicit rule.
         Err(error) => error.kind() != ErrorKind::AddrNotAvailable,
     }
 }

@@ -1,15 +1,18 @@
-//! The network as functions have it: sockets of the host, to places that rules allow.
+//! Outbound networking for functions: host sockets, restricted to the destinations that rules
+//! allow.
 //!
-//! | file | what it decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `rules` | which addresses a rule means: data in, an answer out |
-//! | `access` | whether this call may connect there, and what its log says if not |
-//! | `usage` | how many sockets and bytes a user has |
-//! | `socket` | one socket: its operations and its waits |
-//! | `resolve` | which addresses a name has |
-//! | `guest` | what one instance may do, and how it is told of what it may not |
+//! | `rules` | Parsing rules and matching them against addresses |
+//! | `access` | Combining the rules of a function and its user, and explaining denials |
+//! | `usage` | Per-user rate limits, and metrics |
+//! | `socket` | Non-blocking socket operations, and waiting for them |
+//! | `resolve` | Name resolution |
+//! | `guest` | The network state of one instance |
+//! | `errors` | Translating host errors to WASI error numbers |
 //!
-//! A rule is applied to the address that is then connected to: names are looked up once, before.
+//! Rules are checked against the exact address that the socket connects to. Names are resolved
+//! once, beforehand, so DNS rebinding cannot bypass a rule.
 
 pub mod access;
 pub mod errors;
@@ -27,36 +30,35 @@ use crate::quota::MappingQuota;
 use rules::NetworkRule;
 use usage::{NetworkMetrics, NetworkUsers};
 
-/// Names that are looked up at once on a node: each holds a thread of the blocking ones.
+/// The maximum number of concurrent name lookups on a node. Each occupies a thread of the blocking
+/// pool.
 const MAX_LOOKUPS: usize = 64;
 
-/// What the cluster says of where the calls of a user may connect to.
+/// The cluster's policy for the outbound connections of one user's calls.
 #[derive(Debug, Clone, Default)]
 pub struct NetworkPolicy {
-    /// The rules that an admin gave the user; without them the node's setting counts.
+    /// The rules that an admin set for the user. If `None`, the node's setting applies.
     pub rules: Option<Vec<String>>,
-    /// Whether an admin answers for its functions: without either they may name any address.
+    /// An admin's functions are unrestricted if neither the user nor the node has rules.
     pub is_admin: bool,
-    /// Where the nodes of the cluster are.
+    /// The addresses of the cluster's nodes.
     pub nodes: Vec<IpAddr>,
 }
 
-/// What the instances of a node share of the network.
+/// The network state that all instances on a node share.
 pub struct NodeNetwork {
-    /// What users may name to whom no admin gave rules, if the node's settings say so.
+    /// The setting `function.network`, for users who have no rules of their own.
     default_rules: Option<Vec<NetworkRule>>,
-    /// Sockets.
+    /// Limits open sockets.
     pub sockets: Arc<MappingQuota>,
-    /// Names that are looked up.
+    /// Limits concurrent name lookups.
     pub lookups: Arc<MappingQuota>,
-    /// What each user sends and receives.
     pub users: NetworkUsers,
-    /// Where to count.
     pub metrics: Arc<NetworkMetrics>,
 }
 
 impl NodeNetwork {
-    /// With a node's settings; an error says which rule is none.
+    /// Fails if the settings contain an invalid rule.
     pub fn new(options: &FunctionOptions) -> Result<Arc<Self>, String> {
         Ok(Arc::new(Self {
             default_rules: options.network.as_deref().map(NetworkRule::parse_all).transpose()?,
@@ -67,10 +69,12 @@ impl NodeNetwork {
         }))
     }
 
-    /// What the functions of a user may name: one of these rules must cover it. `None` for anything.
+    /// Returns the rules that bound what a user's functions may connect to, or `None` if there is
+    /// no bound.
     pub fn user_rules(&self, policy: &NetworkPolicy) -> Option<Vec<NetworkRule>> {
         match (&policy.rules, &self.default_rules) {
-            // They were checked when they were given: what is none now, allows nothing.
+            // The rules were validated when they were set. One that no longer parses allows
+            // nothing.
             (Some(texts), _) => Some(texts.iter().filter_map(|text| text.parse().ok()).collect()),
             (None, Some(rules)) => Some(rules.clone()),
             (None, None) => (!policy.is_admin).then(|| vec![NetworkRule::ANYWHERE]),

@@ -1,4 +1,4 @@
-//! Which addresses a name has, as the host's resolver says.
+//! Name resolution with the host's resolver.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs};
 
@@ -7,16 +7,17 @@ use tokio::runtime::Handle;
 
 use crate::quota::MappingPermit;
 
-/// Most addresses of one name.
+/// The maximum number of addresses returned for one name.
 const MAX_ADDRESSES: usize = 64;
 
-/// The addresses of this machine, which need no question: by RFC 6761 they have this name and all below it.
+/// Resolves `localhost` and its subdomains to loopback without a query, as RFC 6761 specifies.
 pub fn local(name: &str) -> Option<Vec<IpAddr>> {
     let is_local = name == "localhost" || name.ends_with(".localhost");
     is_local.then(|| vec![IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)])
 }
 
-/// Asks the resolver. The permit is held until it has answered, also when nobody waits for that any more.
+/// Queries the resolver. The permit is held until the query completes, even if this future is
+/// dropped.
 pub async fn look_up(
     name: String,
     permit: MappingPermit,

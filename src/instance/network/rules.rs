@@ -1,7 +1,8 @@
-//! Which addresses a function may connect to: pure decisions on rules, names and addresses.
+//! Network rules, which decide the destinations that a function may connect to.
 //!
-//! A rule is `HOST:PORT`, with `/tcp` or `/udp` behind it if only one of them is meant. HOST is a name, `*.`
-//! and a name for all below it, an address, a range of addresses, or `*`; PORT is a number or `*`.
+//! A rule has the form `HOST:PORT`, optionally followed by `/tcp` or `/udp`. HOST is a name, `*.`
+//! and a domain for all its subdomains, an IP address, a CIDR range, or `*`. PORT is a number or
+//! `*`.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -9,13 +10,14 @@ use std::str::FromStr;
 
 use ipnet::IpNet;
 
-/// Longest name of a host, in bytes, as DNS has it.
+/// The maximum length of a DNS name, in bytes.
 const MAX_NAME: usize = 253;
-/// Longest part of one.
+/// The maximum length of a DNS label.
 const MAX_LABEL: usize = 63;
 
-/// Addresses that neither `*` nor a name ever means: who wants one must name it, or a range within the same
-/// line of this table. They are the machine itself, its link, and the IPv6 metadata services of clouds.
+/// Addresses that `*` and host names never match. A rule must give such an address explicitly, or a
+/// range that lies within one entry of this table. They are local, link-local, multicast and
+/// reserved addresses, and the IPv6 metadata services of cloud providers.
 const SPECIAL: [IpNet; 15] = [
     IpNet::new_assert(v4(0, 0, 0, 0), 8),
     IpNet::new_assert(v4(127, 0, 0, 0), 8),
@@ -40,7 +42,8 @@ const SPECIAL: [IpNet; 15] = [
     IpNet::new_assert(v6([0xfd00, 0x100, 0, 0, 0, 0, 0x100, 0x200]), 128),
 ];
 
-/// The IPv4 metadata services of clouds, which hand out a machine's credentials. They are special too.
+/// The IPv4 metadata services of cloud providers, which hand out a machine's credentials. They are
+/// treated as special too.
 const METADATA: [IpAddr; 9] = [
     // Most clouds; then ECS and EKS of AWS, Tencent Cloud and Scaleway.
     v4(169, 254, 169, 254),
@@ -68,12 +71,9 @@ const fn v6(groups: [u16; 8]) -> IpAddr {
     IpAddr::V6(Ipv6Addr::new(a, b, c, d, e, f, g, h))
 }
 
-/// How bytes travel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum NetworkProtocol {
-    /// TCP.
     Tcp,
-    /// UDP.
     Udp,
 }
 
@@ -97,7 +97,7 @@ fn is_special_range(range: &IpNet) -> bool {
         || (is_single(range) && is_special(range.addr()))
 }
 
-/// The address that is reached by this one: IPv4 has several forms in IPv6.
+/// Converts an IPv4-mapped or IPv4-compatible IPv6 address to IPv4.
 pub fn plain(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V6(v6) => match v6.segments() {
@@ -112,12 +112,12 @@ fn embedded(high: u16, low: u16) -> IpAddr {
     IpAddr::V4(Ipv4Addr::from(u32::from(high) << 16 | u32::from(low)))
 }
 
-/// Whether neither `*` nor a name means it.
+/// Whether `*` and host names must not match the address.
 fn is_special(address: IpAddr) -> bool {
     if SPECIAL.iter().any(|special| special.contains(&address)) || METADATA.contains(&address) {
         return true;
     }
-    // Gateways take these to IPv4.
+    // Gateways translate these addresses to IPv4.
     let IpAddr::V6(v6) = address else { return false };
     let translated = match v6.segments() {
         // NAT64 with the well-known and the local-use prefix, SIIT, and 6to4.
@@ -129,8 +129,8 @@ fn is_special(address: IpAddr) -> bool {
         [0x2001, 0, .., high, low] => Some(embedded(!high, !low)),
         _ => None,
     };
-    // A network may choose any NAT64 prefix. Only whole metadata addresses are looked for under an unknown
-    // one, since ranges would match ordinary hosts.
+    // A network may choose any NAT64 prefix. Under an unknown prefix, only exact metadata addresses
+    // are matched, because ranges would also match ordinary hosts.
     let holds_metadata =
         |layout: &[usize; 4]| METADATA.contains(&IpAddr::from(layout.map(|at| v6.octets()[at])));
     translated.is_some_and(is_special) || NAT64_LAYOUTS.iter().any(holds_metadata)
@@ -140,42 +140,41 @@ fn is_special(address: IpAddr) -> bool {
 enum RuleHost {
     Any,
     Name(String),
-    /// All names that end in a dot and this.
+    /// All subdomains of this domain, but not the domain itself.
     Below(String),
     Range(IpNet),
 }
 
-/// What a function may connect to.
+/// A pattern of allowed destinations.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NetworkRule {
     host: RuleHost,
-    /// `None` for all.
+    /// `None` matches any port.
     port: Option<u16>,
-    /// `None` for both.
+    /// `None` matches both protocols.
     protocol: Option<NetworkProtocol>,
 }
 
-/// A place to connect to.
+/// A destination to check against the rules.
 #[derive(Debug, Clone, Copy)]
 pub struct NetworkTarget<'a> {
-    /// The names for which this address was found.
+    /// The names that resolved to this address.
     pub names: &'a [&'a str],
-    /// The address, as [`plain`] has it.
+    /// The address, as returned by [`canonical_ip`].
     pub address: IpAddr,
-    /// The port.
     pub port: u16,
-    /// The protocol.
     pub protocol: NetworkProtocol,
-    /// Whether it is a node of the cluster, or this machine: then it must be named by its address.
+    /// Whether it is this machine or another cluster node, which a rule must name by its address.
     pub is_own: bool,
 }
 
-/// Whether one of the rules allows it. Without a rule nothing is.
+/// Whether any rule allows the target. The default is to deny.
 pub fn allows(rules: &[NetworkRule], target: &NetworkTarget<'_>) -> bool {
     rules.iter().any(|rule| rule.allows(target))
 }
 
-/// Whether a name may be looked up: only what a rule means by name, since the question itself leaves the cluster.
+/// Whether a name may be resolved. A rule must match it by name, because the DNS query itself
+/// leaves the cluster.
 pub fn names(rules: &[NetworkRule], name: &str) -> bool {
     rules.iter().any(|rule| match &rule.host {
         RuleHost::Range(_) => false,
@@ -210,7 +209,7 @@ fn is_below(name: &str, above: &str) -> bool {
 }
 
 impl NetworkRule {
-    /// `*:*`: all that need not be named by its address.
+    /// `*:*`, which matches every destination that does not require an explicit address.
     pub const ANYWHERE: Self = Self { host: RuleHost::Any, port: None, protocol: None };
 
     fn allows(&self, target: &NetworkTarget<'_>) -> bool {
@@ -228,14 +227,15 @@ impl NetworkRule {
             && self.protocol.is_none_or(|own| own == protocol)
     }
 
-    /// Whether it means all that another one does, as far as can be told without looking names up.
+    /// Whether this rule allows everything that `other` does, as far as is known without resolving
+    /// names.
     pub fn covers(&self, other: &Self) -> bool {
         self.host.covers(&other.host)
             && (self.port.is_none() || self.port == other.port)
             && (self.protocol.is_none() || self.protocol == other.protocol)
     }
 
-    /// Reads several; an error names the first that is none.
+    /// Parses a list of rules. The error names the first invalid one.
     pub fn parse_all<T: AsRef<str>>(texts: &[T]) -> Result<Vec<Self>, String> {
         texts.iter().map(|text| text.as_ref().parse()).collect()
     }
@@ -248,8 +248,9 @@ impl FromStr for NetworkRule {
         let wrong = |why: &str| {
             let text: String = text.chars().take(MAX_NAME).collect();
             format!(
-                "`{text}`: {why}; write HOST:PORT, as in api.example.org:443, *.example.org:443, \
-                 10.1.0.0/16:5432/udp, [2001:db8::]/32:* or *:443"
+                "invalid network rule `{text}`: {why}; expected HOST:PORT, such as \
+                 api.example.org:443, *.example.org:443, 10.1.0.0/16:5432/udp, [2001:db8::]/32:* \
+                 or *:443"
             )
         };
         let rule = text.trim().to_ascii_lowercase();
@@ -258,12 +259,12 @@ impl FromStr for NetworkRule {
             Some((rest, "udp")) => (rest, Some(NetworkProtocol::Udp)),
             _ => (rule.as_str(), None),
         };
-        let (host, port) = rest.rsplit_once(':').ok_or_else(|| wrong("a port is missing"))?;
+        let (host, port) = rest.rsplit_once(':').ok_or_else(|| wrong("the port is missing"))?;
         let port = match port {
             "*" => None,
             port => match port.parse() {
                 Ok(port) if port > 0 => Some(port),
-                _ => return Err(wrong("that is not a port")),
+                _ => return Err(wrong("the port must be 1 to 65535 or *")),
             },
         };
         Ok(Self { host: host.parse().map_err(wrong)?, port, protocol })
@@ -279,29 +280,29 @@ impl FromStr for RuleHost {
         }
         let (host, bits) = match text.split_once('/') {
             Some((host, bits)) => {
-                (host, Some(bits.parse::<u8>().map_err(|_| "that is not a range")?))
+                (host, Some(bits.parse::<u8>().map_err(|_| "invalid prefix length")?))
             }
             None => (text, None),
         };
         let address = match host.strip_prefix('[').map(|host| host.strip_suffix(']')) {
             Some(host) => {
                 let host = host.and_then(|host| host.parse::<Ipv6Addr>().ok());
-                Some(IpAddr::V6(host.ok_or("that is not an address")?))
+                Some(IpAddr::V6(host.ok_or("invalid IPv6 address")?))
             }
             None => host.parse::<Ipv4Addr>().ok().map(IpAddr::V4),
         };
         match address {
             Some(address) => {
-                let range = range(address, bits).ok_or("that is not a range")?;
+                let range = range(address, bits).ok_or("the prefix length is too large")?;
                 Ok(Self::Range(range))
             }
-            None if bits.is_some() => Err("only addresses have ranges"),
+            None if bits.is_some() => Err("a prefix length requires an IP address"),
             None => name(host),
         }
     }
 }
 
-/// The range of a rule. One of IPv4 in a form of IPv6 is the same one of IPv4.
+/// Builds the range of a rule. An IPv4 range in IPv6 notation is converted to IPv4.
 fn range(address: IpAddr, bits: Option<u8>) -> Option<IpNet> {
     let bits = bits.unwrap_or(if address.is_ipv4() { 32 } else { 128 });
     let range = match (address, plain(address)) {
@@ -320,17 +321,17 @@ fn name(text: &str) -> Result<RuleHost, &'static str> {
     let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
     let is_label = |label: &str| (1..=MAX_LABEL).contains(&label.len()) && label.chars().all(plain);
     if host.len() > MAX_NAME || !host.split('.').all(is_label) {
-        return Err("that is not a host");
+        return Err("invalid host name");
     }
-    // Resolvers take such names for addresses, in forms that nobody expects.
+    // Resolvers interpret such names as IPv4 addresses in obscure notations.
     let last = host.rsplit('.').next().unwrap_or_default();
     if last.starts_with("0x") || last.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err("that is not an address");
+        return Err("invalid IPv4 address");
     }
     Ok(if below { RuleHost::Below(host.to_owned()) } else { RuleHost::Name(host.to_owned()) })
 }
 
-/// A name as rules have it.
+/// Converts a name to lower case and removes a trailing dot.
 pub fn plain_name(name: &str) -> String {
     name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase()
 }

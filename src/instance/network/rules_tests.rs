@@ -4,7 +4,7 @@ fn rules(texts: &[&str]) -> Vec<NetworkRule> {
     NetworkRule::parse_all(texts).unwrap()
 }
 
-/// Whether TCP to this address and port is allowed, which was found for this name (or none).
+/// Whether `rule` allows TCP to an address that `name` resolved to. An empty name means no lookup.
 fn tcp(rule: &str, name: &str, address: &str, port: u16) -> bool {
     let names: &[&str] = if name.is_empty() { &[] } else { &[name] };
     let address = plain(address.parse().unwrap());
@@ -28,7 +28,7 @@ fn without_a_rule_nothing_is_reachable() {
 fn a_name_means_the_addresses_that_were_found_for_it() {
     let rule = "api.Example.org.:443";
     assert!(tcp(rule, "api.example.org", "192.0.2.1", 443));
-    assert!(!tcp(rule, "", "192.0.2.1", 443), "nobody asked for it by that name");
+    assert!(!tcp(rule, "", "192.0.2.1", 443), "the name was never resolved");
     assert!(!tcp(rule, "other.example.org", "192.0.2.1", 443));
     assert!(!tcp(rule, "api.example.org", "192.0.2.1", 80));
     let below = "*.example.org:*";

@@ -1,5 +1,5 @@
-//! One socket of a function, which is one of the host's. Every operation either is done at once, fails, or says
-//! [`Errno::AGAIN`]; then the same one with `wait` in its name waits, without holding a thread.
+//! A function's socket, backed by a non-blocking host socket. An operation that would block returns
+//! [`Errno::AGAIN`]. Its `wait_` counterpart then waits without occupying a thread.
 
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
@@ -20,54 +20,45 @@ use super::usage::{BytePace, NetworkMetrics};
 use crate::busy_poll::BusyPoll;
 use crate::quota::MappingPermit;
 
-/// Most bytes received at once: no datagram is longer.
+/// The maximum number of bytes in one receive, which is enough for any datagram.
 const MAX_RECEIVED: usize = 64 << 10;
-/// So many events in a row without use are followed by a rest.
+/// After this many consecutive spurious wake-ups, a wait sleeps for [`SPURIOUS_WAKEUP_BACKOFF`].
 const MAX_TURNS: u32 = 16;
-/// That long.
 const REST: Duration = Duration::from_millis(1);
 
-/// What a socket is asked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SocketEvent {
-    /// To have something to read, or an end or an error to tell.
+    /// Data, the end of the stream or an error is available.
     Readable,
-    /// To have room to write, or to be connected.
+    /// The send buffer has capacity, or the connection is established.
     Writable,
 }
 
-/// What a socket has of its user and its node.
+/// The quota, rate limit and metrics that a socket is counted against.
 pub struct SocketShare {
-    /// Its place.
     pub permit: MappingPermit,
-    /// The bytes of its user.
+    /// Shared by all of the user's sockets on this node.
     pub pace: Arc<Mutex<BytePace>>,
-    /// Where to count.
     pub metrics: Arc<NetworkMetrics>,
 }
 
-/// What the guest set, and the host keeps for itself.
+/// Socket options that the host implements itself, instead of passing them to the kernel.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SocketSettings {
-    /// Whether operations fail instead of waiting.
     pub nonblocking: bool,
-    /// Longest wait to receive.
     pub receive_timeout: Option<Duration>,
-    /// Longest wait to send.
     pub send_timeout: Option<Duration>,
 }
 
-/// What was received.
 pub struct ReceivedBytes {
-    /// The bytes.
     pub bytes: Vec<u8>,
-    /// Who sent a datagram.
+    /// The sender of a datagram.
     pub from: Option<SocketAddr>,
-    /// Whether there was more of it.
+    /// Whether the datagram was larger than the buffer.
     pub is_cut: bool,
 }
 
-/// The same socket as the control runtime has it, which tells of its events.
+/// A duplicate of the socket, registered with the control runtime for readiness events.
 enum SocketWatch {
     Tcp(TcpStream),
     Udp(UdpSocket),
@@ -82,7 +73,8 @@ impl SocketWatch {
         })
     }
 
-    /// Waits for an event, and then does something, which says [`Errno::AGAIN`] if it came for nothing.
+    /// Waits for an event and tries the operation once. Returns [`Errno::AGAIN`] on a spurious
+    /// wake-up.
     async fn when<T>(
         &self,
         event: SocketEvent,
@@ -107,24 +99,21 @@ impl SocketWatch {
     }
 }
 
-/// A socket.
 pub struct GuestSocket {
     fd: OwnedFd,
-    /// How the control runtime tells of its events. Made when first it waits, and anew when it connects: what
-    /// a closed connection told is never taken back.
+    /// Created on the first wait, and again after each `connect`, because tokio never clears the
+    /// readiness of a closed connection.
     watch: Mutex<Option<Arc<SocketWatch>>>,
-    /// TCP or UDP.
     pub protocol: NetworkProtocol,
-    /// Whether its addresses are those of IPv6.
     pub is_v6: bool,
     settings: Mutex<SocketSettings>,
-    /// Whether the last answer came soon.
+    /// Set if the last reply arrived quickly.
     is_quick: AtomicBool,
     share: SocketShare,
 }
 
 impl GuestSocket {
-    /// A new one, not connected.
+    /// Creates an unconnected socket.
     pub fn open(protocol: NetworkProtocol, is_v6: bool, share: SocketShare) -> Result<Self, Errno> {
         let family = if is_v6 { AddressFamily::INET6 } else { AddressFamily::INET };
         let kind = match protocol {
@@ -139,27 +128,25 @@ impl GuestSocket {
         Ok(Self { fd, watch, protocol, is_v6, settings, is_quick, share })
     }
 
-    /// The host's descriptor, for its options.
+    /// Returns the host descriptor, for socket options.
     pub fn fd(&self) -> &OwnedFd {
         &self.fd
     }
 
-    /// What the guest set.
     pub fn settings(&self) -> SocketSettings {
         *self.settings.lock()
     }
 
-    /// Changes what the guest set.
     pub fn set(&self, change: impl FnOnce(&mut SocketSettings)) {
         change(&mut self.settings.lock());
     }
 
-    /// Binds it to an address of this machine.
     pub fn bind(&self, address: SocketAddr) -> Result<(), Errno> {
         net::bind(&self.fd, &address)
     }
 
-    /// Begins to connect; [`Errno::INPROGRESS`] when that takes longer. `None` takes a connection of UDP back.
+    /// Starts to connect, and returns [`Errno::INPROGRESS`] if that does not complete at once.
+    /// `None` disconnects a UDP socket.
     pub fn connect(&self, address: Option<SocketAddr>) -> Result<(), Errno> {
         *self.watch.lock() = None;
         match address {
@@ -168,10 +155,10 @@ impl GuestSocket {
         }
     }
 
-    /// Waits until it is connected there, or cannot be.
+    /// Waits until the connection is established or fails.
     pub async fn wait_connected(&self, address: SocketAddr) -> Result<(), Errno> {
         let limit = self.settings().send_timeout;
-        // Asked by connecting again, since after an error that alone leaves the socket as it was.
+        // Check by calling `connect` again: after a failure, only that resets the socket for reuse.
         let connected = || match net::connect(&self.fd, &address) {
             Err(Errno::ALREADY) => Err(Errno::AGAIN),
             Err(Errno::ISCONN) => Ok(()),
@@ -183,7 +170,7 @@ impl GuestSocket {
         }
     }
 
-    /// Sends what it can of these bytes, or a datagram whole.
+    /// Sends as many bytes as possible, or one whole datagram.
     pub fn send(&self, bytes: &[u8], to: Option<SocketAddr>) -> Result<usize, Errno> {
         if !self.debt().is_zero() {
             return Err(Errno::AGAIN);
@@ -191,13 +178,13 @@ impl GuestSocket {
         self.send_now(bytes, to)
     }
 
-    /// The same, once there is room.
+    /// Like [`send`](Self::send), but waits until the socket is writable.
     pub async fn wait_send(&self, bytes: &[u8], to: Option<SocketAddr>) -> Result<usize, Errno> {
         let limit = self.settings().send_timeout;
         self.when(SocketEvent::Writable, limit, || self.send_now(bytes, to)).await
     }
 
-    /// Receives so many bytes at most, or one datagram, and leaves them there if it only `peeks`.
+    /// Receives up to `max_len` bytes, or one datagram. With `peek`, the data stays queued.
     pub fn receive(&self, most: usize, peeks: bool) -> Result<ReceivedBytes, Errno> {
         if !self.debt().is_zero() {
             return Err(Errno::AGAIN);
@@ -205,7 +192,8 @@ impl GuestSocket {
         self.receive_now(most, peeks)
     }
 
-    /// Waits for bytes on this thread, for a moment, if the last ones came soon; whether some came.
+    /// If the last reply arrived quickly, waits briefly for data on this thread. Returns whether
+    /// any arrived.
     pub fn comes_at_once(&self) -> bool {
         let comes = self.is_quick.load(Ordering::Relaxed)
             && self.poll(SocketEvent::Readable, BusyPoll::current().local()).is_ok();
@@ -213,44 +201,41 @@ impl GuestSocket {
         comes
     }
 
-    /// Receives them, once there are some.
+    /// Like [`receive`](Self::receive), but waits for data.
     pub async fn wait_receive(&self, most: usize, peeks: bool) -> Result<ReceivedBytes, Errno> {
         let limit = self.settings().receive_timeout;
         let begin = Instant::now();
         let receive = || self.receive_now(most, peeks);
         let received = self.when(SocketEvent::Readable, limit, receive).await;
-        // This wait included wake-ups, which the next one would not need.
+        // The threshold allows for the wake-ups in this wait, which busy-polling would avoid.
         self.is_quick.store(begin.elapsed() < BusyPoll::current().remote(), Ordering::Relaxed);
         received
     }
 
-    /// Ends one direction, or both.
     pub fn shutdown(&self, how: Shutdown) -> Result<(), Errno> {
         net::shutdown(&self.fd, how)
     }
 
-    /// Its own address.
+    /// Returns the local address.
     pub fn address(&self) -> Result<SocketAddr, Errno> {
         net::getsockname(&self.fd)?.try_into()
     }
 
-    /// The address that it is connected to.
     pub fn peer(&self) -> Result<SocketAddr, Errno> {
         net::getpeername(&self.fd)?.ok_or(Errno::NOTCONN)?.try_into()
     }
 
-    /// Whether an operation would end at once.
+    /// Whether an operation would complete without blocking.
     pub fn is_ready(&self, event: SocketEvent) -> bool {
         self.debt().is_zero() && self.poll(event, Duration::ZERO) != Err(Errno::AGAIN)
     }
 
-    /// Waits until one would.
     pub async fn wait_ready(&self, event: SocketEvent) {
-        // An error is for the operation to tell.
+        // The next operation reports any error.
         let _told = self.when(event, None, || self.poll(event, Duration::ZERO)).await;
     }
 
-    /// How long its user must wait until more bytes may go.
+    /// Returns how long the user's rate limit delays the next transfer.
     fn debt(&self) -> Duration {
         self.share.pace.lock().wait(Instant::now())
     }
@@ -269,7 +254,7 @@ impl GuestSocket {
         let mut bytes = vec![0; most.min(MAX_RECEIVED)];
         let mut flags = if peeks { RecvFlags::PEEK } else { RecvFlags::empty() };
         if self.protocol == NetworkProtocol::Udp {
-            // Tells how long the datagram was.
+            // Makes `recvfrom` return the datagram's full length.
             flags |= RecvFlags::TRUNC;
         }
         let (_, len, from) = net::recvfrom(&self.fd, bytes.as_mut_slice(), flags)?;
@@ -280,8 +265,10 @@ impl GuestSocket {
         Ok(ReceivedBytes { bytes, from, is_cut: len > most })
     }
 
-    /// [`Errno::AGAIN`] if nothing comes of this event within less than a second.
+    /// Returns [`Errno::AGAIN`] unless the event occurs within `timeout`, which must be under a
+    /// second.
     fn poll(&self, event: SocketEvent, within: Duration) -> Result<(), Errno> {
+        debug_assert!(within < Duration::from_secs(1), "poll ignores whole seconds");
         let flags = match event {
             SocketEvent::Readable => PollFlags::IN,
             SocketEvent::Writable => PollFlags::OUT,
@@ -302,7 +289,8 @@ impl GuestSocket {
         Ok(watch.insert(Arc::new(new)).clone())
     }
 
-    /// Does something once it can be done: it says [`Errno::AGAIN`] until then, and past the limit.
+    /// Retries an operation until it no longer returns [`Errno::AGAIN`]. Returns that error on
+    /// timeout.
     async fn when<T>(
         &self,
         event: SocketEvent,
@@ -320,7 +308,8 @@ impl GuestSocket {
                     Err(Errno::AGAIN | Errno::INTR) => {}
                     done => return done,
                 }
-                // What was closed in part is told again and again, also where it changes nothing.
+                // A half-closed socket is reported as ready forever, even if the operation would
+                // block.
                 if turn.is_multiple_of(MAX_TURNS) {
                     tokio::time::sleep(REST).await;
                 }

@@ -50,7 +50,7 @@ async fn after_a_refused_connection_another_one_can_be_made() {
     let socket = socket(NetworkProtocol::Tcp, 0);
     assert_eq!(connect(&socket, closed).await, Err(Errno::CONNREFUSED));
     assert_eq!(connect(&socket, listener.local_addr().unwrap()).await, Ok(()));
-    // What the first one told must not count for the second.
+    // Readiness from the failed connection must not carry over.
     socket.set(|settings| settings.receive_timeout = Some(Duration::from_millis(10)));
     assert_eq!(socket.wait_receive(1, false).await.err(), Some(Errno::AGAIN));
 }

@@ -1,4 +1,4 @@
-//! How much of the network a user has: bytes a second, and what is counted of them.
+//! Per-user bandwidth limits, and network metrics.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -9,25 +9,23 @@ use parking_lot::Mutex;
 
 use crate::instance::metrics::{NETWORK_BYTES, NETWORK_REFUSED, NETWORK_SOCKETS};
 
-/// How far a user may be ahead of its rate: a short answer needs no wait.
+/// How far a user may get ahead of the rate, so that small transfers are not delayed.
 const AHEAD: Duration = Duration::from_millis(100);
 
-/// When the next byte may go, at so many a second. Pure: the time is passed in.
+/// A leaky-bucket rate limiter. The caller passes in the time.
 #[derive(Debug)]
 pub struct BytePace {
-    /// Bytes a second; 0 for any number.
+    /// In bytes per second; 0 means unlimited.
     rate: u64,
-    /// When all that went would have gone at that rate.
+    /// When all bytes so far would have been transferred at that rate.
     paid: Instant,
 }
 
 impl BytePace {
-    /// Nothing has gone yet.
     pub fn new(rate: u64, now: Instant) -> Self {
         Self { rate, paid: now }
     }
 
-    /// So many bytes went.
     pub fn spend(&mut self, bytes: usize, now: Instant) {
         if self.rate > 0 {
             let took = Duration::from_secs_f64(bytes as f64 / self.rate as f64);
@@ -35,25 +33,25 @@ impl BytePace {
         }
     }
 
-    /// How long to wait before any more go.
+    /// Returns how long to wait before the next transfer.
     pub fn wait(&self, now: Instant) -> Duration {
         self.paid.saturating_duration_since(now).saturating_sub(AHEAD)
     }
 }
 
-/// The users that have sockets.
+/// The rate limiters of the users who are using the network.
 pub struct NetworkUsers {
     rate: u64,
     paces: Mutex<HashMap<Box<str>, Weak<Mutex<BytePace>>>>,
 }
 
 impl NetworkUsers {
-    /// Each may send and receive so many bytes a second; 0 for any number.
+    /// `rate` limits each user's sent and received bytes per second; 0 means unlimited.
     pub fn new(rate: u64) -> Self {
         Self { rate, paces: Mutex::default() }
     }
 
-    /// The pace of a user, which all of its sockets share.
+    /// Returns the limiter that all of a user's sockets share.
     pub fn pace(&self, user: &str) -> Arc<Mutex<BytePace>> {
         let mut paces = self.paces.lock();
         if let Some(pace) = paces.get(user).and_then(Weak::upgrade) {
@@ -66,24 +64,19 @@ impl NetworkUsers {
     }
 }
 
-/// The instruments, looked up once.
+/// Metric handles, which are looked up only once.
 pub struct NetworkMetrics {
-    /// Open sockets.
     pub sockets: Gauge,
-    /// Bytes sent.
     pub sent: Counter,
-    /// Bytes received.
     pub received: Counter,
-    /// Connections that no rule allowed.
     pub refused: Counter,
 }
 
 impl NetworkMetrics {
-    /// Describes and registers them.
     pub fn register() -> Self {
-        describe_gauge!(NETWORK_SOCKETS, "Open sockets of functions");
-        describe_counter!(NETWORK_BYTES, "Bytes that functions sent and received, by direction");
-        describe_counter!(NETWORK_REFUSED, "Connections of functions that no rule allowed");
+        describe_gauge!(NETWORK_SOCKETS, "Sockets that functions have open");
+        describe_counter!(NETWORK_BYTES, "Bytes sent and received by functions, by direction");
+        describe_counter!(NETWORK_REFUSED, "Connections and name lookups denied by network rules");
         Self {
             sockets: gauge!(NETWORK_SOCKETS),
             sent: counter!(NETWORK_BYTES, "direction" => "sent"),
@@ -102,13 +95,13 @@ mod tests {
         let begin = Instant::now();
         let mut pace = BytePace::new(1_000, begin);
         pace.spend(100, begin);
-        assert_eq!(pace.wait(begin), Duration::ZERO, "a short answer");
+        assert_eq!(pace.wait(begin), Duration::ZERO, "a small transfer should not be delayed");
         pace.spend(1_000, begin);
         assert_eq!(pace.wait(begin), Duration::from_secs(1));
         let later = begin + Duration::from_secs(60);
         assert_eq!(pace.wait(later), Duration::ZERO);
         pace.spend(500, later);
-        assert_eq!(pace.wait(later), Duration::from_millis(400), "what was not used is gone");
+        assert_eq!(pace.wait(later), Duration::from_millis(400), "idle time should not accumulate");
     }
 
     #[test]
@@ -127,6 +120,6 @@ mod tests {
         assert!(!Arc::ptr_eq(&alice, &users.pace("bob")));
         drop(alice);
         let _carol = users.pace("carol");
-        assert_eq!(users.paces.lock().len(), 1, "who has no socket is forgotten");
+        assert_eq!(users.paces.lock().len(), 1, "unused limiters should be removed");
     }
 }

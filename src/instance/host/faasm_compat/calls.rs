@@ -1,6 +1,7 @@
-//! Imports of module `env` with the names and types that existing Faasm functions use: thin forms
-//! of `calls`. Where their types leave no room for an error, the call ends with it. An import that
-//! is missing here is an unknown import, which says its name when it is called.
+//! Imports of module `env` with the names and signatures that existing Faasm functions use. They
+//! are thin wrappers around `calls`. If a signature cannot express an error, the error fails the
+//! call. A Faasm import that is not defined here is treated like any unknown import: calling it
+//! fails with its name.
 
 use wasmtime::{Caller, Linker, WasmBacktrace};
 
@@ -8,7 +9,6 @@ use crate::errno::{CallError, Errno};
 use crate::instance::host::{calls, guest, heap, imports};
 use crate::instance::{ChainTarget, InstanceState};
 
-/// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "env", |caller| {
         async "__faasm_read_input"(at: u32, len: i32) -> i32 => match u32::try_from(len) {
@@ -38,7 +38,8 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
         sync "__faasm_get_py_user"(at: u32, len: u32) -> () => empty_string(caller, at, len);
         sync "__faasm_get_py_func"(at: u32, len: u32) -> () => empty_string(caller, at, len);
         sync "__faasm_get_py_entry"(at: u32, len: u32) -> () => empty_string(caller, at, len);
-        // An instance stays where it is: nothing is merged or moved. With threads the SDK has the critical section.
+        // Instances never migrate and their memory is never merged, so these do nothing. With
+        // threads, the SDK implements the critical section.
         sync "__faasm_sm_critical_local"() -> () => Ok(());
         sync "__faasm_sm_critical_local_end"() -> () => Ok(());
         sync "__faasm_sm_reduce"(_var: u32, _kind: u32, _op: u32, _now: u32) -> () => Ok(());
@@ -54,15 +55,16 @@ fn empty_string(mut caller: Caller<'_, InstanceState>, at: u32, len: u32) -> was
     if len > 0 { guest::write(&mut caller, at, &[0]) } else { Ok(()) }
 }
 
-/// Whether a flag of Faasm's configuration is on. Nodes have none; functions ask for this one to see that they
-/// can ask.
+/// Whether a Faasm configuration flag is set. Nodes have no such flags, except for `ALWAYS_ON`,
+/// with which functions test this import.
 fn conf_flag(mut caller: Caller<'_, InstanceState>, key: u32) -> wasmtime::Result<u32> {
     let key = guest::read_string(&mut caller, key)?;
     Ok(u32::from(key.is_some_and(|key| &key[..] == b"ALWAYS_ON")))
 }
 
-/// Waits for a child and gives its output in memory that the guest frees: `*output`, `*len`. The
-/// result as for `await`; a failed child has no output.
+/// Waits for a child, and returns its result like `await`. Its output is copied into a buffer that
+/// the guest must free, whose address and length are written to `output` and `len`. A failed child
+/// has no output.
 async fn await_output(
     caller: &mut Caller<'_, InstanceState>,
     call: u32,
@@ -79,7 +81,7 @@ async fn await_output(
         Ok(bytes) => bytes,
         Err(error) => return Ok(error.code()),
     };
-    // A NUL that is not counted follows.
+    // The buffer ends with a NUL, which the length excludes.
     let Some(size) = u32::try_from(bytes.len()).ok().and_then(|size| size.checked_add(1)) else {
         return Ok(Errno::TooBig.code());
     };
@@ -87,8 +89,8 @@ async fn await_output(
         Ok(0) => return Ok(Errno::NoMem.code()),
         Ok(pointer) => pointer,
         Err(_) => {
-            let detail = "__faasm_await_call_output needs the module to export `malloc`: link it \
-                          with --export=malloc, as faasm-cc does";
+            let detail = "__faasm_await_call_output requires the module to export `malloc`; \
+                          link it with --export=malloc, as faasm-cc does";
             return Err(calls::stop(CallError::new(Errno::NoSys, detail)));
         }
     };
@@ -100,7 +102,7 @@ async fn await_output(
     Ok(result)
 }
 
-/// Writes the guest's stack to the log, `depth` frames of it (all, when that is not positive).
+/// Writes `depth` frames of the guest's stack to the log, or all frames if `depth` is not positive.
 fn backtrace(caller: Caller<'_, InstanceState>, depth: i32) -> wasmtime::Result<()> {
     let mut caller = caller;
     let trace = WasmBacktrace::force_capture(&caller);
@@ -113,10 +115,10 @@ fn backtrace(caller: Caller<'_, InstanceState>, depth: i32) -> wasmtime::Result<
     caller.data_mut().write_log(text.as_bytes()).map_err(wasmtime::Error::new)
 }
 
-/// What an import without room for an error gives; an error ends the call.
+/// Fails the call on an error, for imports that cannot return one.
 pub fn must(what: &str, result: Result<i32, Errno>) -> wasmtime::Result<i32> {
     result.map_err(|error| {
-        let detail = format!("__faasm_{what} failed, and cannot tell the function so");
+        let detail = format!("__faasm_{what} failed, and this import cannot return an error");
         calls::stop(CallError::new(error, detail))
     })
 }

@@ -1,5 +1,6 @@
-//! State, under the names and types that existing Faasm functions use. A value that does not exist
-//! begins with the length that the caller names; its first push creates it.
+//! The state imports of module `env`, with the names and signatures that existing Faasm functions
+//! use. A missing value starts as zeros of the length that the caller passes, and its first push
+//! creates it.
 
 use std::sync::Arc;
 
@@ -19,7 +20,6 @@ use crate::state::access::{
 
 const MODULE: &str = "env";
 
-/// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     add_reads(linker)?;
     add_writes(linker)?;
@@ -101,7 +101,8 @@ fn add_writes(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
             told("write_state_offset", key.as_ref(), set)
         };
         async "__faasm_write_state_from_file"(key: u32, path: u32) -> i32 => {
-            // Both are read as they would be; there are no files.
+            // There are no host files to read. Both arguments are still read, so that a bad pointer
+            // traps.
             let key = GuestKey::read_c(&mut caller, key)?;
             guest::read_string(&mut caller, path)?;
             told("write_state_from_file", key.as_ref(), Err(Errno::NoEnt))
@@ -118,7 +119,7 @@ fn add_writes(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
             let key = GuestKey::read_c(&mut caller, key)?;
             let cleared = match &key {
                 Some(key) => match state::clear_appended(&mut caller, key.as_str()).await {
-                    // Programs clear what others may have left.
+                    // Programs clear a key in case an earlier run left elements in it.
                     Err(Errno::NoEnt) => Ok(()),
                     cleared => cleared,
                 },
@@ -168,7 +169,7 @@ fn add_transfers(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
                 let key = GuestKey::read_c(&mut caller, key)?;
                 let pushed = match &key {
                     Some(key) => match state::push(&mut caller, key.as_str(), what).await {
-                        // Nothing was written.
+                        // Nothing was written, so there is nothing to push.
                         Err(Errno::NoEnt) => Ok(()),
                         pushed => pushed,
                     },
@@ -209,7 +210,7 @@ fn add_locks(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-/// Makes the copy here equal to the value; one that is not made yet stays as it is here.
+/// Updates the cached value. A value that has not been pushed yet is left unchanged.
 async fn pull(
     caller: &mut Caller<'_, InstanceState>,
     key: Option<&GuestKey>,
@@ -223,8 +224,8 @@ async fn pull(
     }
 }
 
-/// Copies a value, at most `len` bytes; gives their number, or the size when `len` is 0. A value
-/// that is missing has size 0, and reads as zeros.
+/// Copies up to `len` bytes of a value and returns the number copied, or returns the value's size
+/// if `len` is 0. A missing value has size 0 and reads as zeros.
 async fn read_state(
     caller: &mut Caller<'_, InstanceState>,
     key: Option<&GuestKey>,
@@ -232,17 +233,17 @@ async fn read_state(
     len: i32,
 ) -> ImportOutcome<i32> {
     let (Some(key), Ok(len)) = (key, u32::try_from(len)) else { return Ok(Err(Errno::Inval)) };
-    let told = |bytes: u64| i32::try_from(bytes).map_err(|_| Errno::TooBig);
+    let to_i32 = |bytes: u64| i32::try_from(bytes).map_err(|_| Errno::TooBig);
     if len == 0 {
         return Ok(match state::size(caller, key.as_str()).await {
             Err(Errno::NoEnt) => Ok(0),
-            size => size.and_then(told),
+            size => size.and_then(to_i32),
         });
     }
     let value = match open(caller, key, MissingValue::Fail).await {
         Err(Errno::NoEnt) => {
             guest::clear(caller, into, len).await?;
-            return Ok(told(u64::from(len)));
+            return Ok(to_i32(u64::from(len)));
         }
         Ok(value) => value,
         Err(error) => return Ok(Err(error)),
@@ -252,10 +253,10 @@ async fn read_state(
         0 => Ok(()),
         count => state::read(caller, &value, 0, into, count).await?,
     };
-    Ok(read.and_then(|()| told(u64::from(count))))
+    Ok(read.and_then(|()| to_i32(u64::from(count))))
 }
 
-/// Copies a part of a value; of one that is missing, and would have this length, zeros.
+/// Copies a range of a value. A missing value reads as `total` zeros.
 async fn read_part(
     caller: &mut Caller<'_, InstanceState>,
     key: Option<&GuestKey>,
@@ -288,8 +289,8 @@ async fn pointer(
         Ok(got) => got,
         Err(error) => return Ok(Err(error)),
     };
-    // Whoever asks for more than there is would go on past its end.
-    if part.is_some() || size >= u64::try_from(total).unwrap_or_default() {
+    // The guest will access `total` bytes, so the value must be at least that large.
+    if part.is_some() || size >= u64::from(total.cast_unsigned()) {
         return Ok(Ok(pointer));
     }
     if let Err(error) = grown(caller, key, total).await {
@@ -299,7 +300,7 @@ async fn pointer(
     Ok(got.map(|(pointer, _)| pointer))
 }
 
-/// Makes the copy here as long as its value has become elsewhere: it must be as long as this.
+/// Fails unless the value has at least `total` bytes, in case another node has extended it.
 async fn grown(
     caller: &mut Caller<'_, InstanceState>,
     key: &GuestKey,
@@ -334,40 +335,38 @@ async fn open(
     state::resting(caller, host.value(key.as_str(), missing, None)).await
 }
 
-/// What an import without room for an error gives; an error ends the call, and says of which value
-/// and why.
-fn told<T>(what: &str, key: Option<&GuestKey>, result: Result<T, Errno>) -> wasmtime::Result<T> {
+/// Fails the call on an error, for imports that cannot return one. The message names the key and
+/// the cause.
+fn told<T>(import: &str, key: Option<&GuestKey>, result: Result<T, Errno>) -> wasmtime::Result<T> {
     result.map_err(|error| {
-        let of = key.map_or("a key that is none", GuestKey::as_str);
-        let why = match key {
-            Some(_) => why(error),
-            None => "a key has 1 to 512 bytes of UTF-8 before its NUL",
+        let cause = match key {
+            Some(key) => format!("failed for key {}: {}", key.as_str(), why(error)),
+            None => "failed: a key must be 1 to 512 bytes of NUL-terminated UTF-8".to_owned(),
         };
-        let detail = format!("__faasm_{what} of {of}: {why}; this import cannot return an error");
+        let detail = format!("__faasm_{import} {cause}; this import cannot return an error");
         calls::stop(CallError::new(error, detail))
     })
 }
 
-/// What an error of a value means.
 fn why(error: Errno) -> &'static str {
     match error {
-        Errno::Inval => "a length or an offset is negative, or outside of the value",
-        Errno::NoEnt => "there is no such value, or no such file",
-        Errno::Exist => "there is such a value already",
-        Errno::NoMem => "the node has no memory for another copy, or all is mapped or not pushed",
-        Errno::Limit => "the function uses too many values, or its memory is full",
-        Errno::Quota => "the user's quota is used up, or the value would be too long",
-        Errno::Perm => "the call holds no such lock, or only a lock for reading",
+        Errno::Inval => "a length or offset is negative or outside the value",
+        Errno::NoEnt => "no such value or file",
+        Errno::Exist => "the value already exists",
+        Errno::NoMem => "the node's state cache is full of mapped or unpushed values",
+        Errno::Limit => "the function uses too many values, or is out of memory",
+        Errno::Quota => "the user's quota is exhausted, or the value would be too large",
+        Errno::Perm => "the call does not hold the lock, or holds only a read lock",
         Errno::Locked => "another call holds the global write lock",
         Errno::LockLost => "the call lost its global lock",
-        Errno::DeadLk => "the call has the lock already, or waiting for it would never end",
-        Errno::Stale => "the value was deleted, and perhaps made anew, since it was mapped",
-        Errno::Again => "the value changed too often meanwhile",
-        Errno::TooBig => "the value does not fit the memory or the numbers of a function",
-        Errno::Unavailable => "no owner of the value answered in time",
-        Errno::TimedOut => "the lock was not granted in time",
-        Errno::Io => "the nodes' disks are full, or an owner answered nonsense",
-        _ => "it cannot be done",
+        Errno::DeadLk => "the call already holds the lock, or waiting for it would deadlock",
+        Errno::Stale => "the value was deleted, and possibly recreated, after it was mapped",
+        Errno::Again => "too many concurrent changes to the value",
+        Errno::TooBig => "the value is too large for the function's memory or integer types",
+        Errno::Unavailable => "timed out waiting for the value's primary",
+        Errno::TimedOut => "timed out waiting for the lock",
+        Errno::Io => "the nodes' disks are full, or the primary sent an invalid response",
+        _ => "the operation failed",
     }
 }
 

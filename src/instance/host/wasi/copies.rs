@@ -1,5 +1,4 @@
-//! What programs for a workstation do with descriptors and WASI has not: copies of them, and pipes within the
-//! instance. The SDK's libc calls these.
+//! `dup` and in-instance pipes, which WASI lacks. The SDK's libc calls these imports.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,19 +13,18 @@ use super::{files, of};
 use crate::instance::InstanceState;
 use crate::instance::host::{guest, imports};
 
-/// Bytes in a pipe that nobody has read yet.
+/// The capacity of a pipe, in bytes, as on Linux.
 const MAX_PIPE: usize = 64 << 10;
 
-/// What is in a pipe, and which of its ends are open: the one to read, the one to write.
+/// The unread bytes of a pipe, and whether its read end and its write end are open.
 struct PipeBytes {
     bytes: VecDeque<u8>,
     open: [bool; 2],
 }
 
-/// One end of a pipe.
 pub struct PipeEnd {
     pipe: Arc<Mutex<PipeBytes>>,
-    /// Told of each change, for threads that wait.
+    /// Wakes the threads that are waiting on either end.
     changed: Arc<Notify>,
     writes: bool,
 }
@@ -41,14 +39,14 @@ impl Drop for PipeEnd {
 }
 
 impl PipeEnd {
-    /// Both ends of a new pipe.
+    /// Creates a pipe, and returns its read end and its write end.
     fn both() -> [Self; 2] {
         let pipe = Arc::new(Mutex::new(PipeBytes { bytes: VecDeque::new(), open: [true; 2] }));
         let changed = Arc::new(Notify::new());
         [false, true].map(|writes| Self { pipe: pipe.clone(), changed: changed.clone(), writes })
     }
 
-    /// Takes bytes out, as many as there are.
+    /// Reads without blocking. Fails with `EAGAIN` if the pipe is empty and the write end is open.
     pub fn read(&self, into: &mut [u8]) -> WasiResult<usize> {
         let mut pipe = self.pipe.lock();
         if pipe.bytes.is_empty() && pipe.open[1] {
@@ -61,7 +59,7 @@ impl PipeEnd {
         Ok(count)
     }
 
-    /// Puts bytes in, as many as there is room for.
+    /// Writes as many bytes as fit, without blocking.
     pub fn write(&self, bytes: &[u8]) -> WasiResult<usize> {
         let mut pipe = self.pipe.lock();
         let room = MAX_PIPE - pipe.bytes.len();
@@ -78,19 +76,19 @@ impl PipeEnd {
         }
     }
 
-    /// Bytes that can be read, or written, at once; `None` if there are none.
+    /// Returns how many bytes can be transferred now, or `None` if the operation would block.
     pub fn ready(&self) -> Option<u64> {
         let (bytes, is_over) = self.room();
         (bytes > 0 || is_over).then_some(bytes as u64)
     }
 
-    /// Whether so many bytes can, or the other end is closed.
+    /// Whether `min_bytes` can be transferred now, or the other end is closed.
     pub fn passes(&self, wanted: usize) -> bool {
         let (bytes, is_over) = self.room();
         bytes >= wanted || is_over
     }
 
-    /// Waits until that is so.
+    /// Waits until [`is_ready`](Self::is_ready) holds.
     pub async fn comes(&self, wanted: usize) {
         loop {
             let changed = self.changed.notified();
@@ -101,6 +99,7 @@ impl PipeEnd {
         }
     }
 
+    /// Returns how many bytes can be transferred now, and whether the other end is closed.
     fn room(&self) -> (usize, bool) {
         let pipe = self.pipe.lock();
         match self.writes {
@@ -110,11 +109,11 @@ impl PipeEnd {
     }
 }
 
-/// Adds them. They give a descriptor, or an error of WASI below 0.
+/// Registers the imports. They return errors as negated WASI error numbers.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {
-        async "descriptor_copy"(fd: u32, least: u32, exact: i32) -> i32 =>
-            told(copy(&mut caller, fd, (least, exact)).await);
+        async "descriptor_copy"(fd: u32, min_fd: u32, exact: i32) -> i32 =>
+            told(copy(&mut caller, fd, (min_fd, exact)).await);
         sync "pipe_make"(into: u32) -> i32 => told(pipe(&mut caller, into));
     });
     Ok(())
@@ -128,8 +127,8 @@ fn told(result: WasiResult<u32>) -> wasmtime::Result<i32> {
     }
 }
 
-/// Gives what is open one more descriptor: the lowest from `least` on, or `exact` if that is not below 0, in place
-/// of what has it.
+/// Duplicates a descriptor: onto `exact` like `dup2` if that is not negative, and otherwise onto
+/// the lowest free descriptor from `min_fd` like `F_DUPFD`.
 async fn copy(
     caller: &mut Caller<'_, InstanceState>,
     fd: u32,
@@ -146,7 +145,7 @@ async fn copy(
     Ok(exact)
 }
 
-/// Makes a pipe, and tells the descriptors of its ends: the one to read, the one to write.
+/// Creates a pipe, and writes the descriptors of its read end and its write end to the guest.
 fn pipe(caller: &mut Caller<'_, InstanceState>, into: u32) -> WasiResult<u32> {
     guest::check(caller, into, 8)?;
     let table = &mut of(caller).table;

@@ -1,4 +1,4 @@
-//! What an instance has open: the standard streams, files, folders, devices, all in one table.
+//! The descriptor table of an instance.
 
 use std::sync::Arc;
 
@@ -11,129 +11,89 @@ use crate::instance::files::made::DeviceFile;
 use crate::instance::files::{Place, SpaceFile};
 use crate::instance::network::socket::GuestSocket;
 
-/// The descriptor of the folder that is open from the beginning: the root.
+/// The descriptor of the only preopened directory, the root.
 pub const FIRST: u32 = 3;
-/// Most descriptors open at once.
 const MAX_OPEN: usize = 1024;
 
-/// Rights of the specification.
+/// WASI's `rights` bits.
 pub mod rights {
-    /// To read.
     pub const READ: u64 = 1 << 1;
-    /// To move the place, and to ask for it.
     pub const SEEK: u64 = 1 << 2;
-    /// To ask for the place.
     pub const TELL: u64 = 1 << 5;
-    /// To set flags.
     pub const SET_FLAGS: u64 = 1 << 3;
-    /// To write.
     pub const WRITE: u64 = 1 << 6;
-    /// To take room.
     pub const ALLOCATE: u64 = 1 << 8;
-    /// To make folders.
     pub const MAKE_FOLDER: u64 = 1 << 9;
-    /// To make files.
     pub const MAKE_FILE: u64 = 1 << 10;
-    /// To give files more names.
     pub const LINK_FROM: u64 = 1 << 11;
-    /// The same, for where the name is.
     pub const LINK_TO: u64 = 1 << 12;
-    /// To open.
     pub const OPEN: u64 = 1 << 13;
-    /// To list.
     pub const LIST: u64 = 1 << 14;
-    /// To ask where links lead.
     pub const READ_LINK: u64 = 1 << 15;
-    /// To rename.
     pub const RENAME_FROM: u64 = 1 << 16;
-    /// The same, for where the new name is.
     pub const RENAME_TO: u64 = 1 << 17;
-    /// To ask about names.
     pub const PATH_ABOUT: u64 = 1 << 18;
-    /// To cut files by their names.
     pub const PATH_SIZE: u64 = 1 << 19;
-    /// To set times by names.
     pub const PATH_TIMES: u64 = 1 << 20;
-    /// To ask about what is open.
     pub const ABOUT: u64 = 1 << 21;
-    /// To cut what is open.
     pub const SIZE: u64 = 1 << 22;
-    /// To set the times of what is open.
     pub const TIMES: u64 = 1 << 23;
-    /// To make symbolic links.
     pub const SYMLINK: u64 = 1 << 24;
-    /// To remove folders.
     pub const REMOVE_FOLDER: u64 = 1 << 25;
-    /// To remove files.
     pub const REMOVE_FILE: u64 = 1 << 26;
-    /// To wait for it.
     pub const POLL: u64 = 1 << 27;
-    /// All that there are.
     pub const ALL: u64 = (1 << 30) - 1;
-    /// What a file can have.
     pub const OF_FILES: u64 = 0b1_1111_1111 | ABOUT | SIZE | TIMES | POLL;
-    /// What a folder can have.
     pub const OF_FOLDERS: u64 = (((1 << 28) - (1 << 9)) & !SIZE) | SET_FLAGS | 1 << 4;
-    /// What a stream can have; more would make the libc take it for a file.
+    /// With any more rights, libc would treat a stream as a regular file.
     pub const OF_STREAMS: u64 = SET_FLAGS | ABOUT | POLL;
 }
 
-/// Flags of the specification.
+/// WASI's `fdflags` bits.
 pub mod flags {
-    /// All that is written goes behind the end.
     pub const APPEND: u16 = 1;
-    /// What is written is kept before the call returns: the three flags that ask for it.
+    /// `DSYNC`, `RSYNC` and `SYNC`. With any of them, a write is durable before it returns.
     pub const KEPT: u16 = 1 << 1 | 1 << 3 | 1 << 4;
-    /// What would have to wait fails.
     pub const NONBLOCK: u16 = 1 << 2;
-    /// All that there are.
     pub const ALL: u16 = (1 << 5) - 1;
 }
 
-/// What is open. Of each kind `streams` says how it is read and written, `files` what is known of it, and `poll`
-/// when it is ready.
+/// What an open file refers to. For each kind, `streams` implements reading and writing, `files`
+/// implements `stat`, and `poll` decides readiness.
 pub enum OpenDescriptor {
-    /// A device; the standard streams too.
+    /// A device or a standard stream.
     Device(DeviceFile),
-    /// The folder that is open from the beginning.
+    /// The preopened directory.
     Root,
-    /// A folder.
     Folder(Place),
-    /// A file.
     File(SpaceFile),
-    /// A text that the host made when it was opened.
+    /// A synthetic file, with the contents generated when it was opened.
     Text(Place, Bytes),
-    /// One end of a pipe.
     Pipe(PipeEnd),
-    /// A socket.
     Socket(Arc<GuestSocket>),
 }
 
-/// What changes of an open file.
+/// The mutable state of an open file.
 #[derive(Debug, Clone, Copy)]
 pub struct OpenState {
-    /// Where it is read and written next.
     pub at: u64,
-    /// WASI's flags.
     pub flags: u16,
-    /// What may be done with it.
     pub rights: u64,
-    /// What may be done with what is opened in it.
+    /// The rights available to files that are opened through this directory.
     pub inherited: u64,
-    /// Rights that it had, and gave up.
+    /// The bits that were explicitly removed from `rights` and from `inherited`.
     pub given_up: (u64, u64),
 }
 
-/// An open file, or what else can be open.
+/// An open file description, as in POSIX. Duplicated descriptors share one.
 pub struct OpenFile {
-    /// What it is.
     pub what: OpenDescriptor,
-    /// Where and how it is used.
     pub state: Mutex<OpenState>,
 }
 
 impl OpenFile {
-    /// With these rights, as far as it can have them.
+    /// Grants the rights that apply to `kind`. Only files, pipes and non-stream devices use the
+    /// requested `rights`.
     pub fn new(what: OpenDescriptor, rights: u64, flags: u16) -> Arc<Self> {
         let (rights, inherited) = match &what {
             OpenDescriptor::Root | OpenDescriptor::Folder(_) => (rights::OF_FOLDERS, rights::ALL),
@@ -149,7 +109,8 @@ impl OpenFile {
         Arc::new(Self { what, state: Mutex::new(state) })
     }
 
-    /// Fails if this right was given up. Reading and writing are also rights that one opens with.
+    /// Returns the current state. Fails with `ENOTCAPABLE` if the right was dropped, and with
+    /// `EBADF` if the file was not opened for the reading or writing that is requested.
     pub fn may(&self, right: u64) -> WasiResult<OpenState> {
         let state = *self.state.lock();
         if state.given_up.0 & right != 0 {
@@ -162,7 +123,7 @@ impl OpenFile {
         Ok(state)
     }
 
-    /// Leaves it only these rights, of those that it has.
+    /// Reduces the rights to the given ones. Fails if that would add any.
     pub fn restrict(&self, rights: u64, inherited: u64) -> WasiResult<()> {
         let mut state = self.state.lock();
         if rights & !state.rights != 0 || inherited & !state.inherited != 0 {
@@ -174,7 +135,6 @@ impl OpenFile {
         Ok(())
     }
 
-    /// The file, if it is one.
     pub fn file(&self) -> Option<&SpaceFile> {
         match &self.what {
             OpenDescriptor::File(file) => Some(file),
@@ -182,7 +142,6 @@ impl OpenFile {
         }
     }
 
-    /// The socket, if it is one.
     pub fn socket(&self) -> Option<&Arc<GuestSocket>> {
         match &self.what {
             OpenDescriptor::Socket(socket) => Some(socket),
@@ -191,10 +150,9 @@ impl OpenFile {
     }
 }
 
-/// What an instance has open, by descriptor.
 #[derive(Default)]
 pub struct DescriptorTable {
-    /// Empty until the first use: then what is open from the beginning is put there.
+    /// Empty until first use, which opens the standard streams and the preopened directory.
     open: Vec<Option<Arc<OpenFile>>>,
 }
 
@@ -209,12 +167,11 @@ impl DescriptorTable {
         &mut self.open
     }
 
-    /// What has this descriptor.
     pub fn get(&mut self, fd: u32) -> WasiResult<Arc<OpenFile>> {
         self.all().get(fd as usize).cloned().flatten().ok_or_else(|| errno::BADF.into())
     }
 
-    /// Gives something the lowest free descriptor from this one on.
+    /// Assigns the lowest free descriptor that is at least `min_fd`.
     pub fn add(&mut self, file: Arc<OpenFile>, least: usize) -> WasiResult<u32> {
         let free = self.all().iter().skip(least).position(Option::is_none);
         let index = free.map_or(self.open.len().max(least), |free| least + free);
@@ -233,12 +190,12 @@ impl DescriptorTable {
         open.get_mut(index).and_then(|place| place.replace(file))
     }
 
-    /// Frees a descriptor; what had it.
+    /// Frees a descriptor and returns its open file.
     pub fn take(&mut self, fd: u32) -> WasiResult<Arc<OpenFile>> {
         self.all().get_mut(fd as usize).and_then(Option::take).ok_or_else(|| errno::BADF.into())
     }
 
-    /// Gives something this descriptor; what had it.
+    /// Assigns a specific descriptor, and returns the open file that it referred to before.
     pub fn replace(&mut self, file: Arc<OpenFile>, fd: u32) -> WasiResult<Option<Arc<OpenFile>>> {
         if fd as usize >= MAX_OPEN {
             return Err(errno::BADF.into());
@@ -246,8 +203,8 @@ impl DescriptorTable {
         Ok(self.put(file, fd as usize))
     }
 
-    /// Gives what is open another descriptor, in place of what has that; which must be open, unless it is that of a
-    /// standard stream.
+    /// Moves an open file to descriptor `to`, and returns the one that it replaces. `to` must be
+    /// open, unless it is the descriptor of a standard stream.
     pub fn renumber(&mut self, from: u32, to: u32) -> WasiResult<Option<Arc<OpenFile>>> {
         self.get(from)?;
         if to >= FIRST {
@@ -265,7 +222,7 @@ impl DescriptorTable {
         self.open.iter().flatten().any(|other| Arc::as_ptr(other) == open)
     }
 
-    /// All open files.
+    /// Returns the regular file of each descriptor that has one.
     pub fn files(&self) -> impl Iterator<Item = SpaceFile> + '_ {
         self.open.iter().flatten().filter_map(|open| open.file().cloned())
     }
@@ -306,7 +263,11 @@ mod tests {
     #[test]
     fn rights_can_only_be_given_up() {
         let file = null();
-        assert_eq!(errno_of(file.may(rights::WRITE)), errno::BADF, "it was not opened for that");
+        assert_eq!(
+            errno_of(file.may(rights::WRITE)),
+            errno::BADF,
+            "the file was not opened for writing"
+        );
         assert_eq!(errno_of(file.restrict(rights::WRITE, 0)), errno::NOTCAPABLE);
         file.restrict(rights::SEEK, 0).unwrap();
         assert_eq!(errno_of(file.may(rights::READ)), errno::NOTCAPABLE);

@@ -1,4 +1,4 @@
-//! WASI: the environment, of functions and of ranks.
+//! WASI environment variables, for functions and MPI ranks.
 
 use wasmtime::{Caller, Linker, Result};
 
@@ -9,10 +9,10 @@ use crate::instance::host::{guest, imports};
 
 type Guest<'a> = Caller<'a, InstanceState>;
 
-/// Tells what else is in the environment of an instance, each as `NAME=value`.
+/// Returns additional variables for an instance, as `NAME=value` strings.
 pub type MoreNames = fn(&InstanceState) -> Vec<String>;
 
-/// Adds the two imports. Where others were added before, the linker must allow that.
+/// Registers the two imports. To replace earlier ones, the linker must allow shadowing.
 pub fn add(linker: &mut Linker<InstanceState>, more: MoreNames) -> Result<()> {
     imports!(linker, MODULE, |caller| {
         sync "environ_sizes_get"(count: u32, size: u32) -> i32 =>
@@ -44,8 +44,8 @@ fn write_variables(mut caller: Guest<'_>, more: MoreNames, list: u32, buffer: u3
     Ok(errno::SUCCESS)
 }
 
-/// All of it. Of a name that is given more than once the last value counts: first what the host says, then the
-/// upload, then the job. Where the working directory is only the host knows.
+/// Returns all variables. The job's override the function's settings, which override the host's
+/// defaults. `PWD` always comes from the host.
 fn environment(state: &InstanceState, more: MoreNames) -> Vec<String> {
     let wasi = &state.wasi;
     let mut all = vec![format!("USER={}", state.call.key.user)];
@@ -69,7 +69,7 @@ fn environment(state: &InstanceState, more: MoreNames) -> Vec<String> {
     last_of_each(all)
 }
 
-/// Without those whose name comes again.
+/// Keeps only the last definition of each name.
 fn last_of_each(all: Vec<String>) -> Vec<String> {
     let name = |text: &str| text.split('=').next().unwrap_or_default().to_owned();
     let mut seen = std::collections::HashSet::new();

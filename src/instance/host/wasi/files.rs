@@ -1,4 +1,4 @@
-//! WASI: what is done to open files and folders, beside reading and writing.
+//! WASI operations on descriptors, other than reading, writing and seeking.
 
 use std::sync::Arc;
 
@@ -18,25 +18,26 @@ use crate::instance::host::{guest, imports, waits};
 use crate::instance::network::rules::NetworkProtocol;
 use crate::instance::network::socket::GuestSocket;
 
-/// Bytes of a listing that are collected at once, which bounds the host's memory and the time without a yield.
+/// The bytes of directory entries collected at a time, which bounds host memory and the time
+/// between yields.
 const LISTING_PIECE: usize = 64 << 10;
-/// Size of an entry of a listing without its name.
+/// The size of a `dirent`, excluding the name.
 const DIRENT: usize = 24;
-/// The types of the specification.
+/// WASI's `filetype` values.
 const DEVICE: u8 = 2;
 const FOLDER: u8 = 3;
 const FILE: u8 = 4;
 const DATAGRAMS: u8 = 5;
 const STREAM: u8 = 6;
 const LINK: u8 = 7;
-/// Which times are set, and to what.
+/// WASI's `fstflags` bits.
 const ACCESSED: u32 = 1;
 const ACCESSED_NOW: u32 = 2;
 const MODIFIED: u32 = 4;
 const MODIFIED_NOW: u32 = 8;
 
-/// Waits for something about files; the call's slot is free if it takes long. A thread keeps the call's resources:
-/// what it does to a descriptor and its place is one step for the others.
+/// Awaits a file operation, releasing the run permit if it blocks. A guest thread keeps the call's
+/// resources, so that the operation and its update of the file offset are atomic for other threads.
 pub async fn wait<T>(caller: &mut Caller<'_, InstanceState>, wait: impl Future<Output = T>) -> T {
     let mut wait = std::pin::pin!(wait);
     match poll!(wait.as_mut()) {
@@ -46,7 +47,7 @@ pub async fn wait<T>(caller: &mut Caller<'_, InstanceState>, wait: impl Future<O
     }
 }
 
-/// The files that the caller sees, brought if this is the first call that needs them.
+/// Returns the caller's file namespace, mounting it on first use.
 pub async fn space(caller: &mut Caller<'_, InstanceState>) -> WasiResult<Arc<FileSpace>> {
     let source = match &of(caller).files {
         InstanceFiles::Ready(space) => return Ok(space.clone()),
@@ -57,7 +58,6 @@ pub async fn space(caller: &mut Caller<'_, InstanceState>) -> WasiResult<Arc<Fil
     Ok(space)
 }
 
-/// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, MODULE, |caller| {
         sync "fd_prestat_get"(fd: u32, at: u32) -> i32 => answer(prestat(&mut caller, fd, at));
@@ -125,7 +125,7 @@ fn check_preopened(caller: &mut Caller<'_, InstanceState>, fd: u32) -> WasiResul
 
 fn prestat(caller: &mut Caller<'_, InstanceState>, fd: u32, at: u32) -> WasiResult<()> {
     check_preopened(caller, fd)?;
-    // A folder, whose name has one byte.
+    // The tag of a directory, and the length of its name, `/`.
     Ok(guest::write(caller, at, &[0, 0, 0, 0, 1, 0, 0, 0])?)
 }
 
@@ -171,8 +171,8 @@ async fn close(caller: &mut Caller<'_, InstanceState>, fd: u32) -> WasiResult<()
     closed(caller, open).await
 }
 
-/// Flushes the file of a descriptor that was closed, and releases the locks that end with it. If the
-/// flush fails or the call is aborted meanwhile, it is tried again at the end of the instance.
+/// Flushes the file of a closed descriptor, and releases the locks that the close affects. If the
+/// flush fails or the call is aborted meanwhile, it is retried when the instance terminates.
 pub async fn closed(caller: &mut Caller<'_, InstanceState>, open: Arc<OpenFile>) -> WasiResult<()> {
     let file = open.file().cloned();
     let mut flushed = Ok(());
@@ -198,7 +198,7 @@ pub async fn closed(caller: &mut Caller<'_, InstanceState>, open: Arc<OpenFile>)
     released
 }
 
-/// Sets the length of a file, or with `rights::ALLOCATE` its least length.
+/// Sets the size of a file. With `rights::ALLOCATE`, the file only grows.
 async fn resize(
     caller: &mut Caller<'_, InstanceState>,
     fd: u32,
@@ -274,7 +274,7 @@ async fn filestat(caller: &mut Caller<'_, InstanceState>, fd: u32, into: u32) ->
     Ok(())
 }
 
-/// What the guest is told of an entry.
+/// WASI's `filestat`.
 #[derive(Default)]
 pub struct Stat {
     device: u64,
@@ -285,7 +285,6 @@ pub struct Stat {
     times: [u64; 3],
 }
 
-/// What is known of a place.
 pub fn stat_of(space: &FileSpace, place: Place) -> WasiResult<Stat> {
     match place {
         Place::Made(_) => Ok(Stat::made(place)),
@@ -305,14 +304,14 @@ impl Stat {
         }
     }
 
-    /// Of a directory that was removed while it was open.
+    /// Describes a directory that was removed while it was open.
     fn removed_directory(space: &FileSpace, place: Place) -> WasiResult<Self> {
         let (number, facts) = (space.tree(place)?.1, EntryFacts::default());
         Ok(Self::of(place, &FileAbout { number, kind: FileKind::Folder, size: 0, facts }))
     }
 
     fn made(place: Place) -> Self {
-        let Place::Made(entry) = place else { return Self::default() };
+        let Place::Made(entry) = place else { unreachable!("callers pass only synthetic inodes") };
         let kind = match entry.kind() {
             MadeKind::Folder => FOLDER,
             MadeKind::Device(_) => DEVICE,
@@ -322,7 +321,7 @@ impl Stat {
         Self { device: 3, number: entry.number(), kind, links: 1, size: 0, times }
     }
 
-    /// As the specification lays it out.
+    /// Encodes it in WASI's memory layout.
     pub fn bytes(&self) -> [u8; 64] {
         let mut stat = [0; 64];
         let [accessed, modified, changed] = self.times;
@@ -359,10 +358,10 @@ fn kind_of(kind: Option<FileKind>) -> u8 {
     }
 }
 
-/// Times to be set, of reading and of writing.
+/// The access and modification times to set. `None` leaves a time unchanged.
 pub type NewTimes = (Option<u64>, Option<u64>);
 
-/// Which times a call sets to what. Not to a time and to now at once.
+/// Fails if the flags request both an explicit time and the current time for the same field.
 pub fn times(accessed: u64, modified: u64, which: u32) -> WasiResult<NewTimes> {
     let time = |time, to, to_now| match (which & to != 0, which & to_now != 0) {
         (true, true) => Err(errno::INVAL),
@@ -397,7 +396,8 @@ async fn set_times(
     Ok(wait(caller, space.set_times(place, accessed, modified)).await?)
 }
 
-/// Entries of a folder behind the one with this cookie, as many as fit; the last one is cut where the room ends.
+/// Implements `fd_readdir`: writes the entries after `cookie`. The last one is truncated if the
+/// buffer is full.
 async fn list(
     caller: &mut Caller<'_, InstanceState>,
     fd: u32,
@@ -428,7 +428,7 @@ async fn list(
         let (mut bytes, next) = entries(&space, folder, cookie, room.min(LISTING_PIECE))?;
         bytes.truncate(room);
         guest::write(caller, into.saturating_add(filled), &bytes)?;
-        // At most `room`, which has 32 bits.
+        // At most `remaining`, which fits in 32 bits.
         filled += bytes.len() as u32;
         if bytes.len() < LISTING_PIECE {
             break;
@@ -440,7 +440,8 @@ async fn list(
     Ok(())
 }
 
-/// Whole entries after a cookie until there are `wanted` bytes or no more entries, and the cookie of the last.
+/// Encodes whole entries after `cookie`, until there are `min_bytes` or the directory ends. Also
+/// returns the cookie of the last entry.
 fn entries(
     space: &FileSpace,
     folder: Place,
@@ -469,7 +470,8 @@ fn entries(
         goes_on = goes_on && add(next, name, number, Some(FileKind::Folder));
     }
     if goes_on {
-        // Cookies are places in the folder's order: they last while names come and go.
+        // A cookie is a position in the directory, offset by the two dot entries. It stays valid
+        // when other entries are added or removed.
         space.list(folder, cookie.saturating_sub(2), |place, name, number, kind| {
             add(place + 2, name, number, kind)
         })?;

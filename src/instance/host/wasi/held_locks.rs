@@ -1,4 +1,5 @@
-//! The file locks that an instance holds, and which of them end when a descriptor is closed.
+//! The file locks that an instance holds, and which of them are released when a descriptor is
+//! closed.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
@@ -26,9 +27,7 @@ pub enum LockScope {
 /// A file or directory that can be locked.
 #[derive(Clone)]
 pub struct LockTarget {
-    /// Its tree.
     pub mount: Arc<TreeMount>,
-    /// Its inode number.
     pub file: Inode,
 }
 
@@ -41,7 +40,6 @@ impl LockTarget {
 /// An open file through which an owner holds locks, or is waiting for one.
 #[derive(Clone)]
 pub struct LockClaim {
-    /// What is locked.
     pub target: LockTarget,
     /// The owner's id.
     pub id: u64,
@@ -108,7 +106,8 @@ impl HeldLocks {
         (id, own.filter_map(|claim| claim.session).next())
     }
 
-    /// Notes a request before it is sent, so that the lock is released even if the call is aborted.
+    /// Records a request before it is sent, so that the lock is released even if the call is
+    /// aborted.
     pub fn begin(&mut self, open: &Arc<OpenFile>, target: &LockTarget, scope: LockScope, id: u64) {
         if let Some(claim) = self.claim(open, id) {
             claim.pending += 1;
@@ -118,7 +117,7 @@ impl HeldLocks {
         self.claims.push(LockClaim { target, id, session: None, open, scope, pending: 1 });
     }
 
-    /// Notes the end of a request. `Ok` has the session of a lock that was taken, or `None` for an unlock.
+    /// Records the result of a request: the session of an acquired lock, or `None` for an unlock.
     pub fn end(
         &mut self,
         open: &Arc<OpenFile>,
@@ -150,8 +149,9 @@ impl HeldLocks {
             .find(|claim| claim.id == id && claim.open.as_ptr() == Arc::as_ptr(open))
     }
 
-    /// The next owner whose locks end because a descriptor of `closed` was closed, or because no
-    /// descriptor of its open files is left. It is returned again until it is [`released`](Self::released).
+    /// Returns the next claim to release, because a descriptor of `closed` was closed or because
+    /// its open file has no descriptors left. The same claim is returned until
+    /// [`mark_released`](Self::mark_released) is called.
     pub fn next_ended(
         &mut self,
         table: &DescriptorTable,
@@ -161,7 +161,7 @@ impl HeldLocks {
             LockScope::Process(_) if closed.is_some_and(|closed| claim.target.is(closed)) => true,
             _ => !table.has(claim.open.as_ptr()),
         };
-        // A claim that only waits has nothing to release yet; its request ends it.
+        // A claim that is only waiting has nothing to release yet; `end_request` handles it.
         let is_due =
             |claim: &LockClaim| (claim.pending == 0 || claim.session.is_some()) && has_ended(claim);
         loop {
@@ -177,7 +177,7 @@ impl HeldLocks {
         }
     }
 
-    /// The owner of this claim has no lock on its target any more.
+    /// Records that the claim's owner no longer holds any lock on its target.
     pub fn released(&mut self, ended: &LockClaim) {
         self.claims.retain_mut(|claim| {
             let is_same = claim.id == ended.id && claim.target.is(&ended.target);
@@ -186,7 +186,8 @@ impl HeldLocks {
         });
     }
 
-    /// The session that writes to this tree depend on: if its locks are lost, they are rejected.
+    /// Returns the session that fences writes to this tree: they are rejected if its locks were
+    /// lost.
     pub fn fence(&self, mount: &Arc<TreeMount>) -> Option<SessionId> {
         let here = self.claims.iter().filter(|claim| Arc::ptr_eq(&claim.target.mount, mount));
         here.filter_map(|claim| claim.session).min_by_key(|session| session.opened)
@@ -200,12 +201,12 @@ impl HeldLocks {
         })
     }
 
-    /// Releases all locks, at the end of the instance.
+    /// Releases all locks when the instance terminates.
     pub async fn release(self) {
         let mut owners: Vec<_> = self
             .claims
             .iter()
-            // Locks of a session that has ended are released by whoever wants them.
+            // The locks of an expired session are released by the next node that requests them.
             .filter_map(|claim| Some((claim.owner().ok()?, &claim.target.mount)))
             .collect();
         owners.sort_by_key(|(owner, mount)| (*owner, Arc::as_ptr(mount)));

@@ -23,18 +23,18 @@ use crate::instance::host::{guest, imports};
 const READ: i32 = 0;
 const WRITE: i32 = 1;
 const UNLOCK: i32 = 2;
-/// The owners that `file_lock_control` knows.
+/// The `owner` values of `file_lock_control`.
 const PROCESS: u32 = 0;
 const OPEN_FILE: u32 = 1;
 const WHOLE_FILE: u32 = 2;
-/// Its commands.
+/// Its `command` values.
 const TRY: u32 = 0;
 const WAIT: u32 = 1;
 const TEST: u32 = 2;
 
 type Guest<'a> = Caller<'a, InstanceState>;
 
-/// A request of the guest.
+/// A guest's lock request.
 struct GuestLock {
     open: Arc<OpenFile>,
     scope: LockScope,
@@ -43,7 +43,6 @@ struct GuestLock {
     kind: i32,
 }
 
-/// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {
         async "file_lock_control"(fd: u32, owner: u32, command: u32, at: u32) -> i32 =>
@@ -128,7 +127,7 @@ async fn unspecified(
     test(caller, lock).await?.map_or(Ok(()), |_| Err(errno::AGAIN.into()))
 }
 
-/// What an open file or directory stands for in its tree.
+/// Returns the inode to lock for an open file or directory.
 async fn target_of(caller: &mut Guest<'_>, open: &OpenFile) -> WasiResult<LockTarget> {
     let place = match &open.what {
         OpenDescriptor::File(file) => {
@@ -158,7 +157,7 @@ async fn test(caller: &mut Guest<'_>, lock: GuestLock) -> WasiResult<Option<File
     Ok(wait(caller, target.mount.conflicting_lock(&request)).await?)
 }
 
-/// Takes, changes or releases a lock; waits at most this long for other owners.
+/// Acquires, converts or releases a lock, waiting up to `timeout` for conflicting owners.
 async fn set(caller: &mut Guest<'_>, lock: GuestLock, limit: Duration) -> WasiResult<()> {
     let (target, request) = request(caller, &lock).await?;
     let (mount, id) = (&target.mount, request.owner);
@@ -185,7 +184,7 @@ async fn set(caller: &mut Guest<'_>, lock: GuestLock, limit: Duration) -> WasiRe
     }
 }
 
-/// Releases the locks that end because a descriptor of this open file was closed.
+/// Releases the locks that are affected by closing a descriptor of this open file.
 pub async fn closed(caller: &mut Guest<'_>, open: &OpenFile) -> WasiResult<()> {
     if of(caller).locks.is_empty() {
         return Ok(());

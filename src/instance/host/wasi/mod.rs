@@ -1,15 +1,16 @@
-//! WASI preview 1. No call that needs no I/O costs more than a host call.
+//! WASI preview 1. An import that needs no I/O costs no more than any other host call.
 //!
 //! | file | imports |
 //! |---|---|
-//! | `process`, `environment` | arguments, environment, clocks, randomness, exit |
-//! | `descriptors` | what is open, and what may be done with it |
-//! | `streams`, `stdout` | reading, writing and seeking, whatever is open |
-//! | `files` | what else is done to open files and folders |
-//! | `paths` | what is done to names |
-//! | `locks`, `held_locks` | beside WASI: `flock` and `fcntl` locks |
-//! | `poll` | waiting for descriptors and clocks |
-//! | `copies` | beside WASI: copies of descriptors, pipes |
+//! | `process`, `environment` | Arguments, environment, clocks, randomness and exit |
+//! | `descriptors` | The descriptor table and rights |
+//! | `streams`, `stdout` | Reading, writing and seeking |
+//! | `files` | Other operations on descriptors |
+//! | `paths` | Operations on paths |
+//! | `poll` | Waiting for descriptors and clocks |
+//! | `locks`, `held_locks` | Extension: `flock` and `fcntl` locks |
+//! | `copies` | Extension: `dup` and pipes |
+//! | `errors` | Error numbers |
 
 mod copies;
 pub mod descriptors;
@@ -41,7 +42,7 @@ pub use held_locks::HeldLocks;
 /// The wasm module of these imports.
 pub const MODULE: &str = "wasi_snapshot_preview1";
 
-/// A question that goes on while the guest does; it ends when it is dropped.
+/// A background request for more stdin. Dropping it cancels the request.
 pub struct Ahead(pub JoinHandle<Bytes>);
 
 impl Drop for Ahead {
@@ -52,30 +53,26 @@ impl Drop for Ahead {
 
 /// The WASI state of one instance.
 pub struct WasiState {
-    /// What is open.
     pub table: DescriptorTable,
-    /// The files that it sees.
     pub files: InstanceFiles,
-    /// What comes on stdin next, if it was asked for before it is read.
+    /// A request that `poll_oneoff` started and no read has consumed yet.
     pub ahead: Option<Ahead>,
-    /// What a rank's job says to its environment, each as `NAME=value`.
+    /// Variables set by a rank's job, as `NAME=value` strings.
     pub given: Vec<String>,
-    /// What the upload said.
     pub settings: Arc<FunctionSettings>,
-    /// What it wrote to stdout, as long as that is to be its output.
+    /// Buffers stdout while it is to become the call's output.
     pub printed: Option<Vec<u8>>,
-    /// Bytes between a file and the guest.
+    /// A reusable buffer for copies between files and the guest.
     buffer: Vec<u8>,
-    /// Closed files whose data could not be stored. The call fails unless it can be by its end.
+    /// Closed files whose flush failed. The call fails unless they can be flushed when it
+    /// completes.
     unsent: Vec<SpaceFile>,
-    /// How often it was said what could not be opened.
+    /// Counts the opens that were denied because the path was not uploaded with the job.
     told: usize,
-    /// Its locks on files.
     pub locks: HeldLocks,
 }
 
 impl WasiState {
-    /// Of an instance that begins.
     pub fn new(files: InstanceFiles, settings: Arc<FunctionSettings>, given: Vec<String>) -> Self {
         Self {
             table: DescriptorTable::default(),
@@ -91,7 +88,7 @@ impl WasiState {
         }
     }
 
-    /// Files that the instance wrote and that others lack, when it ends.
+    /// Returns the files that still need flushing when the instance terminates.
     pub fn take_unsent(&mut self) -> Vec<SpaceFile> {
         let mut unsent = std::mem::take(&mut self.unsent);
         unsent.extend(self.table.files());
@@ -99,13 +96,13 @@ impl WasiState {
         unsent
     }
 
-    /// Lets go of closed files that have been deleted since, so that their storage is reclaimed.
+    /// Drops closed files that have since been deleted, so that their storage is reclaimed.
     fn forget_unlinked(&mut self) {
         self.unsent.retain(SpaceFile::is_linked);
     }
 }
 
-/// Adds all of preview 1.
+/// Registers all of WASI preview 1, and its extensions.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     process::add(linker)?;
     environment::add(linker, |_| Vec::new())?;
@@ -118,7 +115,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     refused(linker)
 }
 
-/// What no function has: connections that came to it, signals.
+/// Registers the imports that always fail: functions have no signals and cannot accept connections.
 fn refused(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, MODULE, |caller| {
         sync "proc_raise"(_signal: u32) -> i32 => Ok(errno::NOTSUP);
@@ -132,7 +129,6 @@ fn refused(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-/// The state of the calling guest's WASI.
 pub fn of<'a>(caller: &'a mut Caller<'_, InstanceState>) -> &'a mut WasiState {
     &mut caller.data_mut().wasi
 }

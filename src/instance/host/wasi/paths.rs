@@ -1,4 +1,4 @@
-//! WASI: what is done to names of files.
+//! WASI operations on paths.
 
 use std::sync::Arc;
 
@@ -15,17 +15,17 @@ use crate::instance::files::made::{MadeEntry, MadeKind, TextFacts};
 use crate::instance::files::{FileSpace, OpenManner, OpenedPath, PathStart, Place};
 use crate::instance::host::{guest, imports};
 
-/// How often it is said what could not be opened: a program may try for ever.
+/// Limits the log lines about denied paths, because a program may retry forever.
 const MOST_TOLD: usize = 10;
-/// A link at the end of the path is followed.
+/// WASI's `lookupflags`: follow a symbolic link in the last component.
 const FOLLOW: u32 = 1;
-/// How a file is opened.
+/// WASI's `oflags` bits.
 const CREATE: u32 = 1;
 const FOLDER: u32 = 2;
 const EXCLUSIVE: u32 = 4;
 const TRUNCATE: u32 = 8;
 
-/// A path as the guest gives it: where it is, and how long.
+/// The address and length of a path in guest memory.
 type GuestPath = (u32, u32);
 
 fn name(caller: &mut Caller<'_, InstanceState>, (at, len): GuestPath) -> WasiResult<String> {
@@ -35,7 +35,7 @@ fn name(caller: &mut Caller<'_, InstanceState>, (at, len): GuestPath) -> WasiRes
     String::from_utf8(guest::read(caller, at, len)?).map_err(|_| errno::ILSEQ.into())
 }
 
-/// The folder that a path begins in, with this right.
+/// Returns the directory to which paths are relative for `fd`, after checking that it has `right`.
 fn start(caller: &mut Caller<'_, InstanceState>, fd: u32, right: u64) -> WasiResult<PathStart> {
     let open = of(caller).table.get(fd)?;
     let start = match open.what {
@@ -47,7 +47,8 @@ fn start(caller: &mut Caller<'_, InstanceState>, fd: u32, right: u64) -> WasiRes
     Ok(start)
 }
 
-/// The same, and the files as they are now.
+/// Returns the namespace and the start directory for a lookup. The namespace is refreshed first, so
+/// that the lookup sees all acknowledged changes (close-to-open consistency).
 async fn folder(
     caller: &mut Caller<'_, InstanceState>,
     fd: u32,
@@ -59,16 +60,15 @@ async fn folder(
     Ok((space, start))
 }
 
-/// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, MODULE, |caller| {
         async "path_open"(
             fd: u32, follow: u32, path: u32, len: u32, how: u32, rights: u64, inherited: u64,
             flags: u32, into: u32,
         ) -> i32 => {
-            let asked = AskedOpen { fd, follow, how, rights, inherited, flags };
+            let args = AskedOpen { fd, follow, how, rights, inherited, flags };
             let opened = match name(&mut caller, (path, len)) {
-                Ok(name) => open(&mut caller, &name, asked).await,
+                Ok(path) => open(&mut caller, &path, args).await,
                 Err(error) => Err(error),
             };
             answer(opened.and_then(|fd| Ok(guest::write_u32(&mut caller, into, fd)?)))
@@ -99,13 +99,12 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
                 Err(error) => Err(error),
             });
         async "path_readlink"(
-            fd: u32, path: u32, len: u32, into: u32, room: u32, used: u32,
-        ) -> i32 => answer(read_link(&mut caller, fd, (path, len), (into, room), used).await);
+            fd: u32, path: u32, len: u32, into: u32, capacity: u32, used: u32,
+        ) -> i32 => answer(read_link(&mut caller, fd, (path, len), (into, capacity), used).await);
     });
     Ok(())
 }
 
-/// What a guest asks for when it opens something.
 struct AskedOpen {
     fd: u32,
     follow: u32,
@@ -115,7 +114,7 @@ struct AskedOpen {
     flags: u32,
 }
 
-/// Opens what has this path; its descriptor.
+/// Implements `path_open`, and returns the new descriptor.
 async fn open(
     caller: &mut Caller<'_, InstanceState>,
     name: &str,
@@ -160,7 +159,7 @@ async fn open(
     of(caller).table.add(file, 0)
 }
 
-/// What the host makes up, when it is opened.
+/// Opens a synthetic entry. The contents of a file are generated now.
 fn made(caller: &mut Caller<'_, InstanceState>, entry: MadeEntry) -> WasiResult<OpenDescriptor> {
     let place = Place::Made(entry);
     let text = match entry.kind() {
@@ -175,17 +174,18 @@ fn made(caller: &mut Caller<'_, InstanceState>, entry: MadeEntry) -> WasiResult<
         threads: state.thread.as_ref().map_or(1, |thread| thread.group.count),
         user: state.call.key.user.as_str(),
         arguments: &process::args(state),
-        clock: process::clock(state, 1).unwrap_or_default(),
+        clock: process::clock(state, 1).expect("clock 1 is the monotonic clock"),
     };
     Ok(OpenDescriptor::Text(place, text.text(&facts).into()))
 }
 
-/// Says which path outside of a job's folder a program cannot open, since many say only that they failed.
+/// Logs that a path outside a job's working directory was not uploaded, because many programs do
+/// not report which file they failed to open.
 fn refused(caller: &mut Caller<'_, InstanceState>, space: &FileSpace, name: &str) {
     if space.folder.home.is_none() {
         return;
     }
-    // The libc put the working directory before it.
+    // Remove the working directory, which libc prepended.
     let directory = format!("{}/", space.directory());
     let name = match name.strip_prefix(directory.trim_start_matches('/')) {
         Some(within) => within.to_owned(),
@@ -193,14 +193,13 @@ fn refused(caller: &mut Caller<'_, InstanceState>, space: &FileSpace, name: &str
         None => format!("/{}", name.trim_start_matches('/')),
     };
     let line = format!(
-        "faasm: {name} is outside of the working directory and did not go with the job: name it as an \
-         argument, or by --file\n"
+        "faasm: cannot open {name}: it is outside the working directory and was not uploaded \
+         with the job; pass it as an argument or with --file\n"
     );
     let state = caller.data_mut();
     state.wasi.told += 1;
-    if state.wasi.told <= MOST_TOLD && line.len() <= state.log.room() {
-        state.host.wrote(line.as_bytes());
-        state.log.append(line.as_bytes());
+    if state.wasi.told <= MOST_TOLD {
+        state.note(&line);
     }
 }
 
@@ -290,7 +289,7 @@ async fn link(
     Ok(linked.ok_or(errno::XDEV)??)
 }
 
-/// Where a link leads, as much of it as there is room for.
+/// Implements `path_readlink`. The target is truncated to the buffer's capacity.
 async fn read_link(
     caller: &mut Caller<'_, InstanceState>,
     fd: u32,
@@ -302,7 +301,7 @@ async fn read_link(
     let (space, start) = folder(caller, fd, rights::READ_LINK).await?;
     let there = space.find(start, &name, false)?.there()?;
     let target = space.target(there)?.ok_or(errno::INVAL)?;
-    let bytes = target.as_bytes().get(..target.len().min(room as usize)).unwrap_or_default();
+    let bytes = &target.as_bytes()[..target.len().min(room as usize)];
     guest::write(caller, into, bytes)?;
     guest::write_u32(caller, used, u32::try_from(bytes.len()).unwrap_or(u32::MAX))?;
     Ok(())

@@ -1,4 +1,4 @@
-//! WASI: poll_oneoff, and so sleep.
+//! WASI's `poll_oneoff`, which also implements sleeping.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,21 +16,20 @@ use crate::instance::files::made::DeviceFile;
 use crate::instance::host::{guest, imports, waits};
 use crate::instance::network::socket::{GuestSocket, SocketEvent};
 
-/// Most events waited for at once.
 const MAX_SUBSCRIPTIONS: u32 = 1024;
 /// Sizes of the structures, in bytes.
 const SUBSCRIPTION: usize = 48;
 const EVENT: usize = 32;
-/// How long sockets are waited for before stdin is asked again, where both are.
+/// How often stdin is checked while also waiting for sockets or pipes.
 const TURN: Duration = Duration::from_millis(10);
-/// Event types.
+/// WASI's `eventtype` values.
 const CLOCK: u8 = 0;
 const FD_READ: u8 = 1;
 const FD_WRITE: u8 = 2;
-/// Longest sleep: the call's own limits end it long before.
+/// Caps unbounded waits. The call's own limits expire long before this.
 pub const MAX_SLEEP: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// One thing to wait for. Parsed from guest bytes.
+/// A WASI `subscription`, parsed from guest memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct PollSubscription {
     userdata: u64,
@@ -44,7 +43,6 @@ enum PollKind {
     Invalid(u8),
 }
 
-/// Adds it.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, MODULE, |caller| {
         async "poll_oneoff"(subscriptions: u32, events: u32, n: u32, stored: u32) -> i32 => {
@@ -67,16 +65,16 @@ async fn poll(
 ) -> wasmtime::Result<Vec<[u8; EVENT]>> {
     let bytes = guest::read(caller, subscriptions, n * SUBSCRIPTION as u32)?;
     let asked: Vec<_> = bytes.chunks_exact(SUBSCRIPTION).map(PollSubscription::parse).collect();
-    let (found, awaited) = ready(caller, &asked);
-    let first = asked.iter().filter_map(|asked| asked.left(caller.data())).min();
+    let (found, awaited) = ready_events(caller, &asked);
+    let first = asked.iter().filter_map(|item| item.left(caller.data())).min();
     if found.is_empty() && !(awaited.sockets.is_empty() && awaited.pipes.is_empty()) {
         if wait_for_streams(caller, &awaited, first).await {
-            return Ok(ready(caller, &asked).0);
+            return Ok(ready_events(caller, &asked).0);
         }
     } else if awaited.stdin {
         let within = if found.is_empty() { first } else { Some(Duration::ZERO) };
         if streams::stdin_comes(caller, within).await {
-            return Ok(ready(caller, &asked).0);
+            return Ok(ready_events(caller, &asked).0);
         }
     } else if found.is_empty() {
         sleep(caller, first.unwrap_or_default()).await;
@@ -85,12 +83,11 @@ async fn poll(
         return Ok(found);
     }
     let (first, state) = (first.unwrap_or_default(), caller.data());
-    let passed = asked.iter().filter(|asked| asked.left(state).is_some_and(|left| left <= first));
-    Ok(passed.map(|asked| asked.event(errno::SUCCESS)).collect())
+    let passed = asked.iter().filter(|item| item.left(state).is_some_and(|left| left <= first));
+    Ok(passed.map(|item| item.event(errno::SUCCESS)).collect())
 }
 
-/// Waits for the events of sockets and pipes, and for stdin if that is read, too, until the first clock's time; whether one
-/// came.
+/// Waits until a socket, a pipe or stdin in the set is ready. Returns `false` on timeout.
 async fn wait_for_streams(
     caller: &mut Caller<'_, InstanceState>,
     awaited: &Awaited,
@@ -113,13 +110,13 @@ async fn wait_for_streams(
     }
 }
 
-/// Sleeps; the call's slot is free meanwhile. Cancelling the call ends it.
+/// Sleeps without holding the run permit. Cancelling the call interrupts the sleep.
 async fn sleep(caller: &mut Caller<'_, InstanceState>, time: Duration) {
-    // The control runtime's timer: the guest runtime has none.
+    // This uses the control runtime's timer, because the guest runtime has none.
     waits::away(caller, tokio::time::sleep(time.min(MAX_SLEEP))).await;
 }
 
-/// What can be waited for.
+/// The streams that are not ready yet.
 #[derive(Default)]
 struct Awaited {
     stdin: bool,
@@ -135,7 +132,7 @@ impl Awaited {
         })
     }
 
-    /// Waits until a socket or a pipe is ready; there must be one.
+    /// Waits until a socket or pipe is ready. Panics if the set has neither.
     async fn one_comes(&self) {
         let mut all: Vec<BoxFuture<'_, ()>> = Vec::new();
         for (socket, event) in &self.sockets {
@@ -153,48 +150,46 @@ impl Awaited {
     }
 }
 
-/// Events that need no waiting: streams, clocks that passed, and errors. Also what is still to come.
-fn ready(
+/// Returns the events that have already occurred (ready streams, expired clocks and errors), and
+/// the streams to wait for.
+fn ready_events(
     caller: &mut Caller<'_, InstanceState>,
     asked: &[PollSubscription],
 ) -> (Vec<[u8; EVENT]>, Awaited) {
     let (mut events, mut awaited) = (Vec::new(), Awaited::default());
-    for asked in asked {
-        match asked.kind {
+    for subscription in asked {
+        match subscription.kind {
             PollKind::Clock { id, .. } if clock(caller.data(), id).is_none() => {
-                events.push(asked.event(errno::INVAL))
+                events.push(subscription.event(errno::INVAL))
             }
-            PollKind::Clock { .. } if asked.left(caller.data()) == Some(Duration::ZERO) => {
-                events.push(asked.event(errno::SUCCESS));
+            PollKind::Clock { .. } if subscription.left(caller.data()) == Some(Duration::ZERO) => {
+                events.push(subscription.event(errno::SUCCESS));
             }
             PollKind::Clock { .. } => {}
             PollKind::Stream { fd, write } => match readiness(caller, fd, write) {
-                Ok(Readiness::Now(bytes)) => events.push(asked.ready(bytes)),
+                Ok(Readiness::Now(bytes)) => events.push(subscription.ready(bytes)),
                 Ok(Readiness::Stdin) => awaited.stdin = true,
                 Ok(Readiness::Socket(socket, event)) => awaited.sockets.push((socket, event)),
                 Ok(Readiness::Pipe(open)) if caller.data().thread.is_some() => {
                     awaited.pipes.push(open);
                 }
-                // No other thread can do that.
+                // Without other threads, the pipe can never become ready.
                 Ok(Readiness::Pipe(_)) => {}
-                Err(WasiFailure::Errno(error)) => events.push(asked.event(error)),
-                Err(WasiFailure::Trap(_)) => events.push(asked.event(errno::INVAL)),
+                Err(WasiFailure::Errno(error)) => events.push(subscription.event(error)),
+                Err(WasiFailure::Trap(_)) => events.push(subscription.event(errno::INVAL)),
             },
-            PollKind::Invalid(_) => events.push(asked.event(errno::INVAL)),
+            PollKind::Invalid(_) => events.push(subscription.event(errno::INVAL)),
         }
     }
     (events, awaited)
 }
 
-/// When something can be read or written.
+/// Whether a descriptor is ready, or else what it waits for.
 enum Readiness {
-    /// Now: so many bytes, as far as that is known.
+    /// Ready, with the number of available bytes if that is known.
     Now(u64),
-    /// When something has come on stdin.
     Stdin,
-    /// When this has come to a socket.
     Socket(Arc<GuestSocket>, SocketEvent),
-    /// When the other end of this pipe is used.
     Pipe(Arc<OpenFile>),
 }
 
@@ -254,7 +249,8 @@ impl PollSubscription {
         Self { userdata: u64_at(0), kind }
     }
 
-    /// How long until a clock's time; `None` for others. Relative ones count from now.
+    /// Returns the time until a clock subscription expires, or `None` for other kinds. A relative
+    /// timeout is measured from now.
     fn left(&self, state: &InstanceState) -> Option<Duration> {
         self.left_at(|id| clock(state, id))
     }
@@ -265,7 +261,7 @@ impl PollSubscription {
         Some(Duration::from_nanos(timeout.saturating_sub(now)))
     }
 
-    /// So many bytes can be read or written.
+    /// Returns a successful event that reports `bytes` available bytes.
     fn ready(&self, bytes: u64) -> [u8; EVENT] {
         let mut event = self.event(errno::SUCCESS);
         event[16..24].copy_from_slice(&bytes.to_le_bytes());

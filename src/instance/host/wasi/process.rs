@@ -1,4 +1,4 @@
-//! WASI: arguments, clocks, randomness, exit.
+//! WASI arguments, clocks, randomness and exit.
 
 use rand::RngCore;
 use wasmtime::{Caller, Linker};
@@ -8,12 +8,11 @@ use crate::coop::yield_now;
 use crate::instance::host::{guest, imports};
 use crate::instance::{GuestStop, InstanceState};
 
-/// Random bytes made before the others of this worker have their turn.
+/// The random bytes generated between yields to the worker's other tasks.
 const RANDOM_PIECE: usize = 16 << 10;
 
 type Result = wasmtime::Result<i32>;
 
-/// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, MODULE, |caller| {
         sync "args_sizes_get"(count: u32, size: u32) -> i32 => args_sizes_get(caller, count, size);
@@ -27,7 +26,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
             Ok(errno::SUCCESS)
         };
         sync "proc_exit"(code: i32) -> () => {
-            // Programs of MPI end as processes do.
+            // An MPI rank's exit status has 8 bits, like that of a POSIX process.
             let code = if caller.data().mpi.is_some() { code & 255 } else { code };
             Err(wasmtime::Error::new(GuestStop::Exit(code)))
         };
@@ -35,14 +34,14 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-/// The time of a clock in nanoseconds, as fine as the function may know it; `None` for a clock that is not
-/// offered.
+/// Reads a clock in nanoseconds, rounded down to the function's clock resolution. Returns `None`
+/// for an unknown clock.
 pub fn clock(state: &InstanceState, id: u32) -> Option<u64> {
     let clock = state.clock.get_or_init(|| state.host.clock());
     let time = match id {
         0 => clock.real(),
         1 => clock.monotonic(),
-        // Of the process, and of the thread.
+        // The CPU time of the process and of the thread.
         2 | 3 => {
             let ran = match (&state.thread, id) {
                 (None, _) => state.control.ran(),
@@ -83,7 +82,7 @@ fn args_get(mut caller: Caller<'_, InstanceState>, argv: u32, buffer: u32) -> Re
     Ok(errno::SUCCESS)
 }
 
-/// The function's name, then its arguments.
+/// Returns `argv`: the function's name, followed by its arguments.
 pub fn args(state: &InstanceState) -> Vec<&str> {
     std::iter::once(state.call.key.name.as_str()).chain(state.args()).collect()
 }

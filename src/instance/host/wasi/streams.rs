@@ -1,5 +1,6 @@
-//! WASI: reading, writing and moving within what is open, whatever that is. stdin is the call's input, and
-//! what comes later for a rank whose job is typed to; stderr goes to the call's log.
+//! WASI reading, writing and seeking, for every kind of descriptor. stdin is the call's input,
+//! followed for an MPI rank by any input that is streamed to its job. stderr goes to the call's
+//! log.
 
 use std::time::Duration;
 
@@ -19,22 +20,20 @@ use crate::instance::files::SpaceFile;
 use crate::instance::files::made::DeviceFile;
 use crate::instance::host::{guest, imports, sockets, waits};
 
-/// Most buffers of one call, as POSIX's IOV_MAX.
+/// The maximum number of buffers in one read or write.
 pub const MAX_BUFFERS: u32 = 1024;
-/// Most bytes of one call.
+/// The maximum number of bytes in one read or write.
 const MAX_BYTES: u32 = i32::MAX as u32;
-/// Bytes copied before the others of this worker have their turn: some 50 µs.
+/// The bytes copied between yields to the worker's other tasks, about 50 µs of work.
 const PIECE: u32 = 128 << 10;
-/// Most bytes of one write that are appended to a file in one piece.
+/// The largest write that `O_APPEND` appends atomically.
 const ATOMIC_APPEND: usize = 16 << 20;
-/// `whence` for a position that is relative to the end of a file.
 const FROM_END: u32 = 2;
-/// Most bytes that go into a pipe in one piece, as on Linux.
+/// The largest atomic write to a pipe, as on Linux.
 const PIPE_BUF: usize = 4096;
-/// How long the first question for what is on stdin may take, also for a program that does not wait.
+/// How long a new request for stdin may take, even if the program polls without a timeout.
 const ANSWER: Duration = Duration::from_millis(10);
 
-/// Adds them.
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, MODULE, |caller| {
         async "fd_read"(fd: u32, buffers: u32, n: u32, done: u32) -> i32 =>
@@ -60,15 +59,15 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-/// The buffers of a call, piece by piece.
+/// Iterates in chunks over the buffers of a guest's `iovec` array.
 struct GuestBuffers {
-    /// Where the next one is described, and how many there are.
+    /// The address of the next `iovec`.
     table: u32,
     left: u32,
-    /// What is left of the present one.
+    /// The unconsumed part of the current buffer.
     at: u32,
     len: u32,
-    /// What may still be used of all.
+    /// How many more bytes may be transferred in total.
     room: u32,
 }
 
@@ -81,7 +80,8 @@ impl GuestBuffers {
         Ok(Self { table, left: count, at: 0, len: 0, room: MAX_BYTES })
     }
 
-    /// The next bytes, so many at most; `None` behind the last one.
+    /// Returns the address and length of the next chunk of at most `max_len` bytes, or `None` at
+    /// the end.
     fn next(
         &mut self,
         caller: &mut Caller<'_, InstanceState>,
@@ -96,21 +96,21 @@ impl GuestBuffers {
             let [a, b, c, d, e, f, g, h] = buffer;
             (self.at, self.len) =
                 (u32::from_le_bytes([a, b, c, d]), u32::from_le_bytes([e, f, g, h]));
-            (self.table, self.left) = (self.table + 8, self.left - 1);
-            // Where nothing is need not be anywhere.
+            (self.table, self.left) = (self.table.wrapping_add(8), self.left - 1);
+            // An empty buffer may have any address.
             if self.len > 0 {
                 guest::check(caller, self.at, self.len)?;
             }
         }
         let part = (self.at, self.len.min(most).min(self.room));
-        // The last one ends where the memory does.
+        // This wraps only after a buffer that ends at the top of a 4 GiB memory.
         self.at = self.at.wrapping_add(part.1);
         (self.len, self.room) = (self.len - part.1, self.room - part.1);
         Ok(Some(part).filter(|(_, len)| *len > 0))
     }
 }
 
-/// Reads at the descriptor's place, or at another one; tells the guest how many bytes.
+/// Implements `fd_read`, and `fd_pread` if `offset` is given. Writes the byte count to `count_ptr`.
 async fn read(
     caller: &mut Caller<'_, InstanceState>,
     fd: u32,
@@ -148,14 +148,14 @@ async fn read(
         if bytes.len() < len as usize {
             bytes.resize(len as usize, 0);
         }
-        let piece = bytes.get_mut(..len as usize).unwrap_or_default();
+        let piece = &mut bytes[..len as usize];
         let count = match read_piece(caller, &open, from + u64::from(done), piece).await {
-            // What was read before is not lost.
+            // Report the partial read instead of the error.
             Err(_) if done > 0 => break,
             count => count?,
         };
-        guest::write(caller, into, piece.get(..count).unwrap_or_default())?;
-        done += u32::try_from(count).unwrap_or_default();
+        guest::write(caller, into, &piece[..count])?;
+        done += u32::try_from(count).expect("a read returns at most one chunk");
         if count < len as usize {
             break;
         }
@@ -168,7 +168,7 @@ async fn read(
     Ok(())
 }
 
-/// Where a call reads or writes: at a place that it names, or at the descriptor's own.
+/// Returns the explicit offset of `pread` or `pwrite`, or else the descriptor's current offset.
 fn place(named: Option<u64>, own: u64) -> WasiResult<u64> {
     match named {
         Some(at) if at > i64::MAX as u64 => Err(errno::INVAL.into()),
@@ -176,7 +176,7 @@ fn place(named: Option<u64>, own: u64) -> WasiResult<u64> {
     }
 }
 
-/// Bytes from a place on; fewer only at the end.
+/// Reads one chunk at `offset`. A short read means that no more data is available.
 async fn read_piece(
     caller: &mut Caller<'_, InstanceState>,
     open: &OpenFile,
@@ -218,7 +218,8 @@ async fn read_piece(
     })
 }
 
-/// Writes at the descriptor's place, or at another one; tells the guest how many bytes.
+/// Implements `fd_write`, and `fd_pwrite` if `offset` is given. Writes the byte count to
+/// `count_ptr`.
 async fn write(
     caller: &mut Caller<'_, InstanceState>,
     fd: u32,
@@ -241,14 +242,14 @@ async fn write(
     if at.is_some() && is_stream {
         return Err(errno::SPIPE.into());
     }
-    // As on Linux, that holds for `pwrite` too.
+    // As on Linux, `O_APPEND` also applies to `pwrite`.
     let appends = state.flags & flags::APPEND != 0 && open.file().is_some();
     let most = if appends { ATOMIC_APPEND } else { PIECE as usize };
     let mut buffers = GuestBuffers::new(caller, buffers)?;
     let mut bytes = std::mem::take(&mut of(caller).buffer);
-    let (mut place, mut done) = (place(at, state.at)?, 0_u32);
+    let (mut position, mut done) = (place(at, state.at)?, 0_u32);
     loop {
-        // What is short is written at once, of however many buffers it is: others may append meanwhile.
+        // Gather the buffers into one write, so that concurrent appends cannot interleave with it.
         bytes.clear();
         while let Some((from, len)) =
             buffers.next(caller, (most - bytes.len()).min(PIECE as usize) as u32)?
@@ -265,12 +266,12 @@ async fn write(
             yield_now().await;
         }
         let (end, count) =
-            match write_piece(caller, &open, (!appends).then_some(place), &bytes).await {
+            match write_piece(caller, &open, (!appends).then_some(position), &bytes).await {
                 Err(WasiFailure::Errno(_)) if done > 0 => break,
                 written => written?,
             };
-        place = end;
-        done += u32::try_from(count).unwrap_or_default();
+        position = end;
+        done += u32::try_from(count).expect("a write accepts at most one chunk");
         if count < bytes.len() {
             break;
         }
@@ -282,13 +283,14 @@ async fn write(
         wait(caller, file.sync()).await?;
     }
     if at.is_none() && done > 0 {
-        open.state.lock().at = place;
+        open.state.lock().at = position;
     }
     guest::write_u32(caller, told, done)?;
     Ok(())
 }
 
-/// Writes bytes at a place, or behind all others; the place behind them, and how many there was room for.
+/// Writes one chunk at `offset`, or appends it if that is `None`. Returns the offset after the
+/// write and the number of bytes written.
 async fn write_piece(
     caller: &mut Caller<'_, InstanceState>,
     open: &OpenFile,
@@ -322,8 +324,9 @@ async fn write_piece(
     Ok((end, bytes.len()))
 }
 
-/// Waits until so many bytes can pass an end of a pipe, or its other end is closed. `false` if it does not wait:
-/// its flags say so, or there is no other thread that could change anything.
+/// Waits until `bytes` bytes can be transferred, or the pipe's other end is closed. Returns `false`
+/// without waiting if the descriptor is non-blocking, or if the module has no threads that could
+/// make the pipe ready.
 async fn pipe_comes(
     caller: &mut Caller<'_, InstanceState>,
     open: &OpenFile,
@@ -333,14 +336,14 @@ async fn pipe_comes(
     if caller.data().thread.is_none() || open.state.lock().flags & flags::NONBLOCK != 0 {
         return false;
     }
-    // Another thread may have been there before this one has the call's resources again.
+    // Another thread may use the pipe before this one reacquires the call's resources.
     while !pipe.passes(bytes) {
         waits::away(caller, pipe.comes(bytes)).await;
     }
     true
 }
 
-/// Writes into a pipe; a thread waits until all is in it. What is short is not parted.
+/// Writes to a pipe. A blocking write transfers everything, atomically up to [`PIPE_BUF`] bytes.
 async fn write_pipe(
     caller: &mut Caller<'_, InstanceState>,
     open: &OpenFile,
@@ -361,7 +364,7 @@ async fn write_pipe(
     Ok(done)
 }
 
-/// Moves the descriptor's place, and tells the guest.
+/// Implements `fd_seek` and `fd_tell`.
 fn seek(
     caller: &mut Caller<'_, InstanceState>,
     fd: u32,
@@ -393,17 +396,17 @@ fn seek(
     Ok(())
 }
 
-/// Waits for what comes on stdin next, once all before it was read.
+/// Waits for more stdin if the buffered input has been consumed.
 async fn more_stdin(caller: &mut Caller<'_, InstanceState>) {
-    // Another thread may have read what came.
+    // Loop, because another thread may consume the new input first.
     while let Some((at, mut ahead)) = ask_ahead(caller) {
         let more = waits::away(caller, &mut ahead.0).await.unwrap_or_else(unanswered);
         came(caller, at, more);
     }
 }
 
-/// Asks for what comes on stdin next, or takes the question that was asked, with the byte that it is about;
-/// `None` when a read needs not wait for it.
+/// Starts a request for more stdin, or takes the one in flight, and returns it with its offset in
+/// the stream. Returns `None` if a read would not block.
 fn ask_ahead(caller: &mut Caller<'_, InstanceState>) -> Option<(u64, Ahead)> {
     let state = caller.data_mut();
     let at = state.typed.filter(|_| state.stdin.is_empty())?;
@@ -412,15 +415,16 @@ fn ask_ahead(caller: &mut Caller<'_, InstanceState>) -> Option<(u64, Ahead)> {
     Some((at, state.wasi.ahead.take().unwrap_or_else(ask)))
 }
 
-/// A panic of the task that asked for stdin fails the call, instead of looking like the end of the
-/// input. The task is cancelled only when the job is over.
+/// Fails the call if the stdin task panicked, which would otherwise look like the end of the input.
+/// The task is cancelled only when the job has finished.
 fn unanswered(error: tokio::task::JoinError) -> Bytes {
     error.try_into_panic().map_or_else(|_| Bytes::new(), |panic| std::panic::resume_unwind(panic))
 }
 
+/// Buffers the input that was received for `offset`. Empty input marks the end of the stream.
 fn came(caller: &mut Caller<'_, InstanceState>, at: u64, more: Bytes) {
     let state = caller.data_mut();
-    // Another thread had the same answer first.
+    // Another thread has already received this input.
     if state.typed != Some(at) {
         return;
     }
@@ -429,16 +433,16 @@ fn came(caller: &mut Caller<'_, InstanceState>, at: u64, more: Bytes) {
     state.stdin = more;
 }
 
-/// Whether more may come on stdin, and nothing is there that was not read.
+/// Whether stdin is empty but has not reached its end.
 pub fn stdin_waits(state: &InstanceState) -> bool {
     state.stdin.is_empty() && state.typed.is_some()
 }
 
-/// Waits until stdin can be read without waiting, for so long at most; whether it can.
+/// Waits up to `timeout` for stdin to become readable, and returns whether it is.
 pub async fn stdin_comes(caller: &mut Caller<'_, InstanceState>, within: Option<Duration>) -> bool {
     let is_new = caller.data().wasi.ahead.is_none();
     let Some((at, mut ahead)) = ask_ahead(caller) else { return true };
-    // Who never waits must see what has come, too, and asks again and again.
+    // A program that polls with a zero timeout must still see input that has already arrived.
     let least = if is_new { ANSWER } else { Duration::ZERO };
     let within = within.map_or(MAX_SLEEP, |within| within.clamp(least, MAX_SLEEP));
     match waits::away(caller, tokio::time::timeout(within, &mut ahead.0)).await {
