@@ -1,21 +1,20 @@
-//! Changes of the locks, as entries of the log.
+//! Validates the lock commands in the log and applies them to the lock table.
 
 use super::table::{LockChange, LockEnd, LockTable};
 use crate::id::{MAX_NAME_LEN, NodeId};
 use crate::wire::consensus::{CommandResponse, SessionId};
 use crate::wire::locks::{LockAnswer, LockCommand, LockOwner};
 
-/// Whose command it is.
+/// The node that proposed a lock command.
 #[derive(Debug, Clone, Copy)]
 pub struct LockProposer {
-    /// The node.
     pub node: NodeId,
-    /// Its present session.
+    /// The node's current session, if it has one.
     pub session: Option<SessionId>,
 }
 
 impl LockTable {
-    /// Applies a command of the log, at this index.
+    /// Applies the command at log index `index`, and appends the resulting changes to `changes`.
     pub fn apply(
         &mut self,
         index: u64,
@@ -31,15 +30,15 @@ impl LockTable {
             | LockCommand::AwaitAny { holder, .. } => Some(*holder),
             LockCommand::End { .. } => None,
         };
-        // A node speaks for its own calls, in its present session.
+        // A node may act only for its own calls, and only in its current session.
         if holder.is_some_and(|holder| proposer.session != Some(holder.session)) {
-            return CommandResponse::Refused("the session of the call's node is over".into());
+            return CommandResponse::Refused("the session of the call's node has ended".into());
         }
         let answer = match command {
             LockCommand::Acquire { key, .. }
                 if !key.is_valid() || key.user.len() > MAX_NAME_LEN || key.user.is_empty() =>
             {
-                return CommandResponse::Refused("there is no such key".into());
+                return CommandResponse::Refused("invalid lock key".into());
             }
             LockCommand::Acquire { key, mode, holder } => {
                 self.acquire(index, key, mode, holder, made)

@@ -1,9 +1,9 @@
-//! The requests of this node's calls for global locks. Pure.
+//! Turns the lock requests of this node's calls into proposals, as a pure state machine.
 //!
-//! A call's requests are proposed one after the other, since proposals may overtake each other on
-//! their way to the leader: a request that was given up must not enter the log after its
-//! withdrawal. Only releases do not delay what follows. A request that was refused while releases
-//! of the same call were on their way is made again after them.
+//! Proposals can be reordered on their way to the leader, so each call has only one in flight: an
+//! acquisition must not enter the log after its own withdrawal. Releases are the exception and are
+//! pipelined. An acquisition that overtakes a release may be rejected as a deadlock, so it is
+//! retried once the releases have been applied.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -14,10 +14,10 @@ use crate::wire::consensus::{CommandResponse, SessionId};
 use crate::wire::locks::{LockAnswer, LockCommand, LockMode, LockOwner};
 use crate::wire::shards::StateKey;
 
-/// Most proposals about locks that are open at once. The node may have more open: the rest is for
-/// others.
+/// Maximum number of lock proposals in flight. It is below the node's limit on open proposals, to
+/// leave capacity for other commands.
 pub const MAX_FLYING: usize = 384;
-/// Most calls with requests; the requests of more are refused with `Full`.
+/// Maximum number of calls with lock state. Requests from further calls fail with `Full`.
 pub const MAX_CALLERS: usize = 20_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,9 +25,10 @@ struct PendingLockRequest {
     ticket: u64,
     key: StateKey,
     mode: LockMode,
-    /// Whether to propose it only when no release of the call is open.
+    /// Before it is proposed: whether it must wait for the call's releases. Afterwards: whether no
+    /// release was in flight, which makes a deadlock response final.
     last: bool,
-    /// Whether the request is withdrawn if it has to wait in the queue.
+    /// Whether the deadline has passed, so that the request is withdrawn if the lock is not free.
     late: bool,
 }
 
@@ -41,21 +42,25 @@ enum LockOp {
     End(u64),
 }
 
+/// The acquisition that a call has proposed and that is not yet resolved.
 #[derive(Debug)]
 struct CurrentLockOp {
     request: PendingLockRequest,
-    /// Whether the cluster has queued it; until then its proposal is on its way.
+    /// Whether the request is in the lock's queue. Until then, its proposal is in flight.
     in_line: bool,
+    /// False once the call has withdrawn the request or has completed.
     wanted: bool,
 }
 
 #[derive(Debug, Default)]
 struct LockCaller {
+    /// Operations that have not been proposed yet.
     ops: VecDeque<LockOp>,
-    /// Open proposals of the call that are not releases: at most one.
+    /// Number of proposals in flight other than releases: at most one.
     flying: usize,
     releasing: usize,
     current: Option<CurrentLockOp>,
+    /// The mode of each held lock, and the ticket of the request that acquired it.
     held: BTreeMap<StateKey, (LockMode, u64)>,
     awaiting: bool,
 }
@@ -67,7 +72,7 @@ impl LockCaller {
         !flies && !has && self.ops.is_empty()
     }
 
-    /// Whether this is a request for a lock.
+    /// Whether the call has an unresolved acquisition that it has not withdrawn.
     fn asks(&self) -> bool {
         let wanted = self.current.as_ref().is_some_and(|current| current.wanted);
         wanted || self.ops.iter().any(|op| matches!(op, LockOp::Acquire(_)))
@@ -90,23 +95,24 @@ impl LockCaller {
     }
 }
 
-/// The calls of this node that have made requests.
+/// The lock state of this node's calls.
 #[derive(Debug, Default)]
 pub struct LockClient {
     callers: BTreeMap<CallId, LockCaller>,
-    /// Open proposals by number. Those of an ended session have no call.
+    /// The proposals in flight, by number. `None` if the session has ended since.
     flying: BTreeMap<u64, Option<(CallId, LockOp)>>,
+    /// Calls that may have an operation to propose.
     ready: VecDeque<CallId>,
     told: Vec<LockNews>,
 }
 
 impl LockClient {
-    /// Takes the news for calls that came up since the last time.
+    /// Drains the events that have been produced for calls.
     pub fn take_told(&mut self) -> Vec<LockNews> {
         std::mem::take(&mut self.told)
     }
 
-    /// Takes a call's request; `session` is this node's.
+    /// Accepts a call's request. `session` is this node's current session.
     pub fn ask(&mut self, ask: LockRequest, session: Option<SessionId>) {
         match ask {
             LockRequest::Lock { ticket, call, key, mode } => {
@@ -149,8 +155,7 @@ impl LockClient {
                     return self.told.push(LockNews::Done(ticket));
                 };
                 let ops = std::mem::take(&mut caller.ops);
-                // The call's locks are released in any case, and nobody waits for its other
-                // requests.
+                // `End` releases all locks of the call, and nothing waits for its other requests.
                 caller.ops =
                     ops.into_iter().filter(|op| matches!(op, LockOp::Release(..))).collect();
                 caller.current.iter_mut().for_each(|current| current.wanted = false);
@@ -175,7 +180,7 @@ impl LockClient {
         self.time_out(call);
     }
 
-    /// Answers a request that is queued though it must not wait.
+    /// Fails and withdraws the call's request if it is queued and its deadline has passed.
     fn time_out(&mut self, call: CallId) {
         let current = self.callers.get(&call).and_then(|caller| caller.current.as_ref());
         let over = |c: &&CurrentLockOp| c.in_line && c.wanted && c.request.late;
@@ -209,8 +214,8 @@ impl LockClient {
         self.ready.push_back(call);
     }
 
-    /// Proposes what can be proposed now. `propose` returns the number of a proposal, or `None`
-    /// when there is no room for one.
+    /// Proposes every operation that is ready. `propose` returns the proposal's number, or `None`
+    /// if too many proposals are open.
     pub fn pump(
         &mut self,
         session: Option<SessionId>,
@@ -235,7 +240,7 @@ impl LockClient {
                     self.ready.push_front(call);
                     return;
                 };
-                let Some(op) = caller.ops.pop_front() else { break };
+                let op = caller.ops.pop_front().expect("the operation was just peeked");
                 match &op {
                     LockOp::Release(..) => caller.releasing += 1,
                     LockOp::Acquire(request) => {
@@ -251,7 +256,9 @@ impl LockClient {
                     }
                     _ => caller.flying += 1,
                 }
-                self.flying.insert(number, Some((call, op)));
+                debug_assert!(caller.flying <= 1, "a call's proposals could be reordered");
+                let previous = self.flying.insert(number, Some((call, op)));
+                debug_assert!(previous.is_none(), "proposal number {number} was reused");
             }
             if caller.is_idle() {
                 self.callers.remove(&call);
@@ -261,8 +268,8 @@ impl LockClient {
         }
     }
 
-    /// Takes the answer to a proposal; `epoch` returns the epoch of a key's shard. Returns whether
-    /// the proposal was one of these.
+    /// Handles the response to a proposal, and returns whether it was a lock proposal. `epoch`
+    /// returns the epoch of a key's shard.
     pub fn settled(
         &mut self,
         number: u64,
@@ -271,6 +278,7 @@ impl LockClient {
     ) -> bool {
         let Some(flying) = self.flying.remove(&number) else { return false };
         let Some((call, op)) = flying else { return true };
+        debug_assert!(self.callers.contains_key(&call), "dropped a call with an open proposal");
         let Some(caller) = self.callers.get_mut(&call) else { return true };
         match op {
             LockOp::Release(..) => caller.releasing -= 1,
@@ -279,7 +287,9 @@ impl LockClient {
                 let answer = match response {
                     CommandResponse::Lock(answer) => Ok(**answer),
                     CommandResponse::Refused(_) => Err(LockError::Lost),
-                    _ => Err(LockError::Unavailable("the cluster gave no answer".into())),
+                    _ => Err(LockError::Unavailable(
+                        "unexpected response to the lock request".into(),
+                    )),
                 };
                 self.acquired(call, answer, epoch);
             }
@@ -289,7 +299,7 @@ impl LockClient {
             }
             LockOp::Await(_) => {
                 caller.flying -= 1;
-                // If the cluster does not know of the wait, nothing has to be taken back.
+                // A wait that the cluster did not record does not need to be withdrawn.
                 caller.awaiting = *response == lock(LockAnswer::Queued);
             }
             LockOp::Resume(ticket) => {
@@ -317,6 +327,10 @@ impl LockClient {
         epoch: impl Fn(&StateKey) -> u64,
     ) {
         let Some(caller) = self.callers.get_mut(&call) else { return };
+        debug_assert!(
+            caller.current.as_ref().is_some_and(|current| !current.in_line),
+            "an acquisition was resolved before the response to its proposal"
+        );
         let Some(mut current) = caller.current.take() else { return };
         let error = match answer {
             Ok(LockAnswer::Granted(token)) => {
@@ -349,7 +363,7 @@ impl LockClient {
     fn granted(&mut self, call: CallId, current: CurrentLockOp, grant: LockGrant) {
         let Some(caller) = self.callers.get_mut(&call) else { return };
         if !current.wanted {
-            // The withdrawal or the end of the call is on its way, and releases the lock.
+            // A `Withdraw` or `End` follows, which releases the lock.
             caller.current = Some(current);
             return;
         }
@@ -358,8 +372,8 @@ impl LockClient {
         self.told.push(LockNews::Answer { ticket, call, key, mode, result: Ok(grant) });
     }
 
-    /// A request ended without a lock. Its withdrawal, if it was not proposed yet, is dropped: it
-    /// could release a lock that the call had before.
+    /// Completes a request that was not granted. A withdrawal that has not been proposed yet is
+    /// dropped, because it could release a lock that the call already held.
     fn refused(&mut self, call: CallId, current: CurrentLockOp, error: LockError) {
         if let Some(caller) = self.callers.get_mut(&call) {
             caller.ops.retain(|op| !matches!(op, LockOp::GiveUp(_)));
@@ -370,7 +384,7 @@ impl LockClient {
         }
     }
 
-    /// A lock of this node's present session has changed.
+    /// Handles a change to a lock of this node's current session.
     pub fn changed(&mut self, change: &LockChange, epoch: impl Fn(&StateKey) -> u64) {
         let (LockChange::Granted { key, holder, .. }
         | LockChange::Ended { key, holder, .. }
@@ -380,7 +394,7 @@ impl LockClient {
         let of_line = |c: &mut CurrentLockOp| c.in_line && c.request.key == **key;
         match change {
             LockChange::Granted { token, .. } => {
-                // A request whose proposal is still open is told by the answer to that.
+                // A request whose proposal is still in flight is resolved by the response.
                 if let Some(current) = caller.current.take_if(of_line) {
                     let grant = LockGrant { token: *token, epoch: epoch(key) };
                     self.granted(call, current, grant);
@@ -404,13 +418,12 @@ impl LockClient {
         self.ready.push_back(call);
     }
 
-    /// This node's session is over, and with it all requests that were made in it.
+    /// Revokes all locks and fails all requests, because this node's session has ended.
     pub fn session_over(&mut self) {
         self.ready.clear();
         let flying: Vec<_> = self.flying.values_mut().filter_map(Option::take).collect();
         for (call, op) in flying {
-            // Requests for locks are answered below, where it is known whether the call still wants
-            // them.
+            // Acquisitions are failed below, where it is known whether they were withdrawn.
             if !matches!(op, LockOp::Acquire(_)) {
                 self.lost(call, op);
             }
@@ -438,8 +451,8 @@ impl LockClient {
         }
     }
 
-    /// Reads from the state what came of the requests, after a snapshot replaced it or a new driver
-    /// started: their entries were never seen here.
+    /// Recovers the outcome of requests from the lock table. This is needed after a snapshot is
+    /// installed or the driver restarts, because the client has not seen the entries in between.
     pub fn reconcile(
         &mut self,
         locks: &LockTable,

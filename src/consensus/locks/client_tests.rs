@@ -12,7 +12,7 @@ fn holder() -> LockOwner {
     LockOwner { call: CALL, session: SESSION }
 }
 
-/// A client, and a log that takes all.
+/// A client whose proposals are numbered in order. `capacity` limits how many more are accepted.
 #[derive(Default)]
 struct LockClientFixture {
     client: LockClient,
@@ -56,7 +56,7 @@ impl LockClientFixture {
         self.client.take_told()
     }
 
-    /// Has a lock by ticket 1.
+    /// A fixture whose call holds a lock, acquired with ticket 1.
     fn holding(name: &str) -> Self {
         let mut world = Self::default();
         world.lock(1, name);
@@ -89,7 +89,7 @@ fn a_release_holds_nothing_up_and_a_refusal_behind_it_is_tried_again() {
     world.unlock("k");
     world.lock(2, "k");
     assert_eq!(world.proposed(), [(2, release("k")), (3, acquire("k"))]);
-    // They passed each other on the way.
+    // The acquisition overtook the release.
     world.settle(3, LockAnswer::Deadlock);
     assert_eq!(world.proposed(), []);
     world.settle(2, LockAnswer::Granted(10));
@@ -106,7 +106,7 @@ fn a_request_that_is_given_up_is_withdrawn_behind_it() {
     assert_eq!(world.proposed(), [(1, acquire("k"))]);
     world.ask(LockRequest::GiveUp { ticket: 1, call: CALL });
     world.lock(2, "k");
-    assert_eq!(world.proposed(), [], "they might pass each other");
+    assert_eq!(world.proposed(), [], "the proposals could be reordered");
     world.settle(1, LockAnswer::Granted(10));
     assert_eq!(world.proposed(), [(2, give_up("k"))]);
     world.settle(2, LockAnswer::Queued);
@@ -120,11 +120,11 @@ fn who_will_not_stand_in_line_takes_a_free_lock_and_leaves_the_line_of_another()
     let mut world = LockClientFixture::default();
     world.lock(1, "k");
     world.ask(late.clone());
-    assert_eq!(world.proposed(), [(1, acquire("k"))], "whether it is free is to be found out");
+    assert_eq!(world.proposed(), [(1, acquire("k"))], "the lock may still be free");
     world.settle(1, LockAnswer::Granted(10));
     assert_eq!(world.told(), [answer(1, "k", Ok(LockGrant { token: 10, epoch: 7 }))]);
 
-    // Whether it is said before it stands in line or afterwards.
+    // The deadline may pass before or after the request is queued.
     for before in [true, false] {
         let mut world = LockClientFixture::default();
         world.lock(1, "k");
@@ -234,7 +234,7 @@ fn a_wait_that_was_not_made_known_yet_is_taken_back_for_nothing() {
     world.ask(LockRequest::Await { call: CALL, children: vec![CallId(2)] });
     assert_eq!(world.proposed().len(), 1);
     world.ask(LockRequest::Resume { ticket: 2, call: CALL });
-    assert_eq!(world.proposed(), [], "it might pass the other");
+    assert_eq!(world.proposed(), [], "it could overtake the await");
     world.settle(1, LockAnswer::Queued);
     let back = LockCommand::Await { holder: holder(), child: None };
     assert_eq!(world.proposed(), [(2, back)]);
@@ -279,7 +279,7 @@ fn after_a_snapshot_what_came_of_requests_is_read_from_the_state() {
     // What an earlier driver took is released with its call.
     world.ask(LockRequest::End { ticket: 2, call: CallId(9) });
     assert_eq!(world.proposed(), [(2, LockCommand::End { holders: vec![earlier] })]);
-    // A request that is neither held nor in line was refused.
+    // A request that is neither held nor queued was rejected.
     let mut world = LockClientFixture::default();
     world.lock(1, "k");
     world.proposed();

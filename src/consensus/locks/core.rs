@@ -1,4 +1,4 @@
-//! Global locks in the core: proposes what this node's calls request, and tells them the answers.
+//! Connects the lock client to the consensus core.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -11,26 +11,24 @@ use crate::consensus::raft::log::RaftDisk;
 use crate::id::CallId;
 use crate::wire::consensus::{CommandResponse, ConsensusCommand};
 
-/// How long a proposal about locks is tracked. It is sent again until it is applied, or until the
-/// session in which it was made is over. If it were given up sooner, it might still enter the log
-/// late.
+/// How long a lock proposal is retried. In practice it is resent until it is applied or its session
+/// ends. A proposal that was abandoned sooner could still enter the log later.
 const TRACKED: Duration = Duration::from_secs(3600);
-/// Bytes that a lock command counts beside its key.
+/// The size that is charged for each open lock proposal, in bytes.
 const WEIGHT: usize = 160;
 
 impl<D: RaftDisk> ConsensusCore<D> {
-    /// Takes a request of a call of this node.
     pub fn ask(&mut self, ask: LockRequest) {
         self.lock_client.ask(ask, self.lease.session());
     }
 
-    /// See [`Consensus::circle`](crate::consensus::Consensus::circle).
+    /// See [`Consensus::find_deadlock`](crate::consensus::Consensus::find_deadlock).
     pub fn circle(&self, waits: BTreeMap<CallId, Vec<CallId>>) -> Vec<CallId> {
         let Some(session) = self.lease.session() else { return Vec::new() };
         self.raft.machine().locks().circle(&LocalWaits { session, waits })
     }
 
-    /// Proposes what calls ask for, and tells them what came of it.
+    /// Proposes the lock operations that are ready, and emits the pending events.
     pub(in crate::consensus) fn serve_locks(&mut self, now: Instant, sink: EffectSink<'_>) {
         let proposals = &mut self.proposals;
         self.lock_client.pump(self.lease.session(), |command| {
@@ -40,14 +38,14 @@ impl<D: RaftDisk> ConsensusCore<D> {
         self.tell(sink);
     }
 
-    /// Tells calls the answers to their requests.
     pub(in crate::consensus) fn tell(&mut self, sink: EffectSink<'_>) {
         self.lock_client.take_told().into_iter().for_each(|told| sink(CoreEffect::Lock(told)));
     }
 
-    /// Returns whether a proposal was about locks. Its outcome is not known.
+    /// Handles a proposal that timed out with an unknown outcome, and returns whether it was a lock
+    /// proposal.
     pub(in crate::consensus) fn lock_given_up(&mut self, number: u64) -> bool {
-        let why = CommandResponse::Refused("it was not decided in time".into());
+        let why = CommandResponse::Refused("the lock request was not committed in time".into());
         self.lock_client.settled(number, &why, |_| 0)
     }
 
@@ -61,7 +59,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
         }
     }
 
-    /// Reads the answers from the state, after a restart of the driver or a snapshot.
+    /// Recovers the outcome of lock requests after a driver restart or a snapshot.
     pub(in crate::consensus) fn reconcile_locks(&mut self) {
         let (locks, shards) = (self.raft.machine().locks(), self.raft.machine().shards());
         let epoch = |key: &crate::wire::shards::StateKey| {

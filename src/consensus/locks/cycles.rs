@@ -1,12 +1,12 @@
-//! Finds calls that would wait for ever. Pure.
+//! Deadlock detection by reduction of an AND-OR wait-for graph.
 //!
-//! A call in a queue goes on when the one before it in the queue may go on, and the first in the
-//! queue when all holders may. A call that waits for others goes on when one of them may. Every
-//! other call may go on. A call is stuck when it is not among those that may go on. Since nobody
-//! was stuck before, whoever is stuck after a new wait is in a circle with it.
+//! A queued call can proceed if its predecessor in the queue can, and the head of the queue can
+//! proceed if all holders can. A call that awaits other calls can proceed if any of them can. Every
+//! other call can proceed. The calls that remain are deadlocked. The graph is checked whenever a
+//! wait is added, so a new deadlock always involves that wait.
 //!
-//! Calls also wait for what only their node knows of, such as the locks among its instances. That
-//! node asks now and then whether these waits close a circle with those that all nodes know of.
+//! Some waits are known only to one node, such as those for locks between its instances. That node
+//! periodically checks whether they form a cycle together with the replicated waits.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -15,23 +15,20 @@ use crate::id::{CallId, Incarnation, NodeId};
 use crate::wire::consensus::SessionId;
 use crate::wire::locks::LockOwner;
 
-/// What a call waits for.
+/// The outgoing edges of a call in the wait-for graph.
 enum CallWait {
-    /// Nothing.
     Free,
-    /// All of these.
     All(Vec<LockOwner>),
-    /// One of these.
     Any(Vec<LockOwner>),
 }
 
-/// Waits between a node's calls that only the node knows of. A call goes on when all calls that it
-/// waits for may.
+/// Waits between a node's calls that only that node knows about. A call can proceed if all the
+/// calls that it waits for can.
 #[derive(Debug)]
 pub struct LocalWaits {
     /// The session of all these calls.
     pub session: SessionId,
-    /// Each call with those that it waits for.
+    /// For each waiting call, the calls that it waits for.
     pub waits: BTreeMap<CallId, Vec<CallId>>,
 }
 
@@ -64,14 +61,14 @@ impl LockTable {
             let waits = here.filter(|here| here.waits.contains_key(child));
             match waits.map(|here| here.holder(*child)).or_else(|| self.party_of(*child)) {
                 Some(holder) => children.push(holder),
-                // It has nothing to do with locks.
+                // The child neither holds nor waits for anything.
                 None => return CallWait::Free,
             }
         }
         if children.is_empty() { CallWait::Free } else { CallWait::Any(children) }
     }
 
-    /// The call as a waiter or holder. An older attempt of it may belong to an older session.
+    /// Finds a call in the table by its id. An earlier attempt may appear under another session.
     fn party_of(&self, call: CallId) -> Option<LockOwner> {
         let (low, high) = (0, u64::MAX);
         let holder = |node, at| LockOwner {
@@ -83,7 +80,7 @@ impl LockTable {
         all.next_back()
     }
 
-    /// The calls that go on only after this one, by locks and by awaited ends.
+    /// The calls that wait directly for this one, in a lock's queue or by awaiting it.
     fn dependents(&self, holder: &LockOwner) -> Vec<LockOwner> {
         let mut found = Vec::new();
         if let Some(party) = self.parties.get(holder) {
@@ -99,9 +96,8 @@ impl LockTable {
         found
     }
 
-    /// Whether something that a call waits for may in turn wait for it: otherwise it is in no
-    /// circle. This follows the calls that wait for it, who are few. What it waits for may be a
-    /// long queue.
+    /// A fast check that is false if `start` cannot be in a cycle. It follows the edges backwards,
+    /// because few calls usually wait for `start`, while `start` may be behind a long queue.
     pub(in crate::consensus) fn may_close_circle(&self, start: LockOwner) -> bool {
         let wanted = match self.wait_of(&start, None) {
             CallWait::Free => return false,
@@ -121,19 +117,18 @@ impl LockTable {
         false
     }
 
-    /// Whether a call waits for ever.
     pub(in crate::consensus) fn is_stuck(&self, start: LockOwner) -> bool {
         self.stuck(vec![start], None).contains(&start)
     }
 
-    /// Which of these calls wait for ever, and of those that they wait for.
+    /// The deadlocked calls among `starts` and the calls that they transitively wait for.
     fn stuck(&self, starts: Vec<LockOwner>, here: Option<&LocalWaits>) -> BTreeSet<LockOwner> {
         let number = |(number, holder): (usize, &LockOwner)| (*holder, number);
         let mut numbers: BTreeMap<LockOwner, usize> =
             starts.iter().enumerate().map(number).collect();
         let mut all = starts;
-        // For each call, how many others must be found free before it is free, and which calls to
-        // tell when it is.
+        // For each call: how many more of its blockers must be able to proceed before it can, and
+        // which calls wait for it.
         let (mut needs, mut tells): (Vec<usize>, _) = (vec![], vec![Vec::new(); all.len()]);
         let mut free = Vec::new();
         let mut at = 0;
@@ -153,14 +148,12 @@ impl LockTable {
                     tells.push(Vec::new());
                     all.len() - 1
                 });
-                if let Some(tells) = tells.get_mut(number) {
-                    tells.push(at);
-                }
+                tells[number].push(at);
             }
             at += 1;
         }
         while let Some(number) = free.pop() {
-            for told in tells.get_mut(number).map(std::mem::take).unwrap_or_default() {
+            for told in std::mem::take(&mut tells[number]) {
                 let Some(need) = needs.get_mut(told).filter(|need| **need > 0) else { continue };
                 *need -= 1;
                 if *need == 0 {
@@ -171,8 +164,8 @@ impl LockTable {
         all.into_iter().zip(needs).filter(|(_, need)| *need > 0).map(|(holder, _)| holder).collect()
     }
 
-    /// The calls of a node that are in one circle of waits, ordered by id; empty when there is no
-    /// circle.
+    /// Finds one cycle of waits and returns its locally waiting calls, ordered by id. The result is
+    /// empty if there is no cycle.
     pub fn circle(&self, here: &LocalWaits) -> Vec<CallId> {
         let calls = here.waits.keys().map(|call| here.holder(*call)).collect();
         let stuck = self.stuck(calls, Some(here));
@@ -182,8 +175,8 @@ impl LockTable {
                 others.into_iter().find(|other| stuck.contains(other))
             }
         };
-        // Whoever waits for ever waits for another one that does. So after as many steps as there
-        // are calls, this is in a circle.
+        // Every deadlocked call waits for another one, so a walk with as many steps as there are
+        // such calls ends inside a cycle.
         let first = stuck.first().copied();
         let Some(first) = stuck.iter().fold(first, |at, _| next(at?)) else { return Vec::new() };
         let others = std::iter::successors(next(first), |at| next(*at).filter(|_| *at != first));
@@ -193,7 +186,8 @@ impl LockTable {
         circle
     }
 
-    /// The first call in line among those that a call waits for, and that these wait for.
+    /// The nearest call that is queued for a lock, among `start` and the calls that it transitively
+    /// awaits.
     pub(in crate::consensus) fn first_in_line_below(&self, start: LockOwner) -> Option<LockOwner> {
         let mut seen = BTreeSet::from([start]);
         let mut next = VecDeque::from([start]);

@@ -1,4 +1,4 @@
-//! The part of [`Consensus`] that is about global locks.
+//! The methods of [`Consensus`] for global locks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,12 +17,12 @@ use crate::id::CallId;
 use crate::wire::locks::{FencingToken, LockMode};
 use crate::wire::shards::StateKey;
 
-/// How long after the caller's deadline the cluster may take to say whether a lock is free.
+/// How long to wait for the driver's response after the caller's deadline, or for a deadlock check.
 const ANSWER: Duration = Duration::from_secs(1);
-/// How often to check whether the session is over while the cluster does not answer.
+/// How often a pending request checks whether the session has ended.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Withdraws a request when it is dropped before the answer.
+/// Withdraws a request if it is dropped before the response arrives.
 struct LockRequestGuard<'a> {
     consensus: &'a Consensus,
     ticket: u64,
@@ -40,9 +40,11 @@ impl Drop for LockRequestGuard<'_> {
 }
 
 impl Consensus {
-    /// Takes a global lock for a call, or waits in the queue until the deadline. A free lock is
-    /// taken even if the deadline has passed. Not re-entrant. Every call that used this must be
-    /// ended by [`Consensus::end_call`]. Dropping the future withdraws the request.
+    /// Acquires a global lock for a call, waiting in its queue until the deadline. A free lock is
+    /// acquired even if the deadline has passed. Locks are not re-entrant.
+    ///
+    /// Every call that used this method must be passed to [`Consensus::end_call`] when it
+    /// completes. Dropping the future withdraws the request.
     pub async fn lock(
         &self,
         key: &StateKey,
@@ -51,7 +53,9 @@ impl Consensus {
         deadline: Instant,
     ) -> Result<LockGrant, LockError> {
         if !key.is_valid() {
-            return Err(LockError::Invalid("a key has 1 to 512 bytes, and no NUL".into()));
+            return Err(LockError::Invalid(
+                "invalid lock key: a key must be 1 to 512 bytes long and contain no NUL".into(),
+            ));
         }
         let shared = &self.inner.shared;
         if let Err(error) = self.may_ask() {
@@ -80,13 +84,15 @@ impl Consensus {
                 asked.answered = true;
                 result
             }
-            Ok(Err(_)) => Err(LockError::Unavailable("consensus is down on this node".into())),
+            Ok(Err(_)) => Err(LockError::Unavailable(
+                "the consensus service is not running on this node".into(),
+            )),
             Err(_) => Err(LockError::TimedOut),
         }
     }
 
-    /// Releases a lock that a call holds. Returns before other nodes know: later requests of the
-    /// same call, and its end, are applied after the release.
+    /// Releases a lock that a call holds, without waiting for the release to commit. Later requests
+    /// of the same call, including [`Consensus::end_call`], take effect after the release.
     pub fn unlock(&self, key: &StateKey, mode: LockMode, call: CallId) -> Result<(), LockError> {
         if !self.inner.shared.locks.release(call, key, mode) {
             return Err(LockError::NotHeld);
@@ -95,15 +101,14 @@ impl Consensus {
         if self.inner.shared.session_is_live() { Ok(()) } else { Err(LockError::Lost) }
     }
 
-    /// A call waits for the end of one of `children`. With this, circles of calls that wait for
-    /// locks and for each other are found.
+    /// Records that a call is blocked until one of `children` completes, for deadlock detection.
     pub fn awaits(&self, call: CallId, children: Vec<CallId>) {
         self.inner.shared.locks.asks_quietly(call);
         self.tell_driver(LockRequest::Await { call, children }, None);
     }
 
-    /// A call no longer waits for others. The future is ready when all nodes know that, or when
-    /// this node's session is over.
+    /// Records that a call no longer awaits other calls. The future resolves when that has been
+    /// applied, or when this node's session ends.
     pub fn resumes(&self, call: CallId) -> BoxFuture<'static, ()> {
         let ticket = self.inner.shared.locks.ticket();
         let (reply, done) = oneshot::channel();
@@ -111,8 +116,9 @@ impl Consensus {
         self.done(done)
     }
 
-    /// A call has ended: releases its locks and withdraws its requests. `None` when it never had
-    /// any. The future is ready when that is applied, or when this node's session is over.
+    /// Releases the locks of a completed call and withdraws its requests. Returns `None` if the
+    /// call never used locks. The future resolves when the release has been applied, or when this
+    /// node's session ends.
     pub fn end_call(&self, call: CallId) -> Option<BoxFuture<'static, ()>> {
         if !self.inner.shared.locks.ends(call) {
             return None;
@@ -127,8 +133,8 @@ impl Consensus {
         let shared = self.inner.shared.clone();
         Box::pin(async move {
             while shared.session_is_live() {
-                // An error means that the driver has gone. Then the session has ended too, or soon
-                // will.
+                // A closed channel means that the driver has stopped, so the session has ended or
+                // soon will.
                 if timeout(LOOK, &mut done).await.is_ok() {
                     return;
                 }
@@ -136,7 +142,7 @@ impl Consensus {
         })
     }
 
-    /// All locks, as this node knows them, at most so many.
+    /// Lists up to `max` locks from this node's replica of the table.
     pub async fn locks(
         &self,
         most: usize,
@@ -147,12 +153,13 @@ impl Consensus {
         if !self.inner.inbox.put(DriverInput::Locks(most, reply)) {
             return Err(ProposeError::Full);
         }
-        let silent = || ProposeError::NoQuorum("consensus gave no answer on this node".into());
+        let silent =
+            || ProposeError::NoQuorum("the consensus service on this node did not respond".into());
         timeout_at(deadline.into(), answer).await.map_err(|_| silent())?.map_err(|_| silent())
     }
 
-    /// Given waits between calls of this node that only this node knows of, returns the calls that
-    /// are in a circle together with waits that all nodes know of: those of one circle, as of now.
+    /// Looks for a cycle in `waits`, which only this node knows about, combined with the replicated
+    /// waits. Returns this node's calls in one such cycle, or nothing if none was found.
     pub async fn circle(&self, waits: BTreeMap<CallId, Vec<CallId>>) -> Vec<CallId> {
         let (reply, answer) = oneshot::channel();
         if !self.inner.shared.locks.are_used()
@@ -163,7 +170,7 @@ impl Consensus {
         timeout(ANSWER, answer).await.ok().and_then(Result::ok).unwrap_or_default()
     }
 
-    /// The token of the call that has the write lock of a key, as far as this node has heard.
+    /// The token of the key's write lock, if it is held according to this node's replica.
     pub fn write_locked(&self, key: &StateKey) -> Option<FencingToken> {
         self.inner.shared.locks.write_locked(key)
     }
@@ -173,8 +180,8 @@ impl Consensus {
         self.inner.shared.locks.listen(listener);
     }
 
-    /// Passes a request to the driver, or keeps it until the driver's next look if the inbox is
-    /// full.
+    /// Sends a request to the driver. If the inbox is full, the request goes to the overflow queue,
+    /// as do all later ones until the driver has drained it.
     fn tell_driver(&self, ask: LockRequest, reply: Option<LockReply>) {
         let locks = &self.inner.shared.locks;
         if !locks.in_order() {

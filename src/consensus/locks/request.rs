@@ -1,82 +1,78 @@
-//! Requests of this node's calls about global locks, and what the calls are told.
-// The fields of the variants below say all by their names.
+//! The lock requests of this node's calls, and the events that they produce.
 
 use crate::id::CallId;
 use crate::wire::locks::{FencingToken, LockMode};
 use crate::wire::shards::StateKey;
 
-/// A request of a call.
+/// A request to the lock client. The ticket matches it with its [`LockEvent`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LockRequest {
-    /// A lock. Answered by [`LockNews::Answer`] with this ticket.
+    /// Acquires a lock. Produces [`LockEvent::Response`].
     Lock { ticket: u64, call: CallId, key: StateKey, mode: LockMode },
-    /// The call does not want to wait in the queue for this request: it is answered as soon as it
-    /// is known whether it must.
+    /// The deadline of this request has passed. It succeeds if the lock is free, and otherwise
+    /// times out instead of waiting in the queue.
     Late { ticket: u64, call: CallId },
-    /// The call no longer wants the lock of this request, whether it has it by now or not.
+    /// Withdraws this request, and releases the lock if it has been granted in the meantime.
     GiveUp { ticket: u64, call: CallId },
-    /// The call releases a lock.
+    /// Releases a lock. It produces no event.
     Unlock { call: CallId, key: StateKey, mode: LockMode },
-    /// The call waits for one of these calls.
+    /// The call is blocked until one of these calls completes.
     Await { call: CallId, children: Vec<CallId> },
-    /// The call waits for none any more. Answered by [`LockNews::Done`].
+    /// The call no longer awaits other calls. Produces [`LockEvent::Done`].
     Resume { ticket: u64, call: CallId },
-    /// The call has ended. Answered by [`LockNews::Done`] when all its locks are released.
+    /// The call has completed. Produces [`LockEvent::Done`] when all its locks are released.
     End { ticket: u64, call: CallId },
 }
 
-/// Is told about the locks of this node's calls. It is called on the driver's thread and must not
-/// wait.
+/// Observes the locks of this node's calls. The methods must not block, because they can run on the
+/// driver's thread.
 pub trait LockListener: Send + Sync {
-    /// A call asks for a lock.
+    /// A call has requested a lock.
     fn asks(&self, _call: CallId) {}
-    /// A call waits in the queue for a lock.
+    /// A call's request has been queued.
     fn queued(&self, _call: CallId) {}
-    /// A lock ended other than by [`LockRequest::Unlock`]: with its call, with the session, or
-    /// because the call no longer wanted it when it was granted. This comes before another call of
-    /// this node has the lock.
+    /// A lock was released other than by [`LockRequest::Unlock`]: its call completed, the session
+    /// ended, or the request was withdrawn after it was granted. This is called before another call
+    /// on this node is granted the lock.
     fn ended(&self, _call: CallId, _key: &StateKey, _mode: LockMode) {}
 }
 
 /// Why a lock was not granted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LockError {
-    /// Waiting would never end, or the call has the lock already.
-    #[error("the lock is held by this call, or by one that waits for it")]
+    /// The request would deadlock, or the call already holds the lock.
+    #[error("deadlock: the lock is held by this call, or by a call that is waiting for it")]
     Deadlock,
     /// The call does not hold the lock in this mode.
     #[error("the call does not hold the lock")]
     NotHeld,
-    /// Too many locks, or requests.
-    #[error("too many locks are held or waited for; try again")]
+    #[error("too many locks are held or requested; try again later")]
     Full,
-    /// It was not granted in time.
-    #[error("the lock was not granted in time")]
+    #[error("timed out waiting for the lock")]
     TimedOut,
-    /// The node's session is over, and all its locks with it.
-    #[error("the session of this node with the cluster is over, and its locks with it")]
+    /// The node's session has ended, which released all its locks.
+    #[error("this node lost its session with the cluster, so its locks were released")]
     Lost,
-    /// There is no such key.
     #[error("{0}")]
     Invalid(String),
-    /// It cannot be decided now; the text says why.
+    /// Consensus is unavailable, for the given reason.
     #[error("{0}")]
     Unavailable(String),
 }
 
-/// A lock that was granted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LockGrant {
-    /// The log index that granted it.
+    /// The log index of the grant.
     pub token: FencingToken,
-    /// The epoch of the key's shard, at that index or a little later; 0 before it is founded.
+    /// The epoch of the key's shard at that index or slightly later, or 0 if the shard has not been
+    /// created yet.
     pub epoch: u64,
 }
 
-/// What calls are told.
+/// An output of the lock client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LockNews {
-    /// To [`LockRequest::Lock`].
+    /// The outcome of [`LockRequest::Lock`].
     Answer {
         ticket: u64,
         call: CallId,
@@ -84,10 +80,10 @@ pub enum LockNews {
         mode: LockMode,
         result: Result<LockGrant, LockError>,
     },
-    /// A call stands in line.
+    /// The call's request is waiting in a lock's queue.
     Queued(CallId),
-    /// What was asked for under this ticket is done.
+    /// The request with this ticket has taken effect.
     Done(u64),
-    /// A lock ended other than by [`LockRequest::Unlock`].
+    /// A lock was released other than by [`LockRequest::Unlock`].
     Ended { call: CallId, key: StateKey, mode: LockMode },
 }

@@ -1,4 +1,4 @@
-//! The local copy of the locks, which the driver publishes, and requests that found its inbox full.
+//! The lock state that the driver shares with the handles.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,34 +14,32 @@ use crate::id::CallId;
 use crate::wire::locks::{FencingToken, LockMode};
 use crate::wire::shards::StateKey;
 
-/// The local copy.
+/// What this node can tell about locks without a request to the driver.
 #[derive(Default)]
 pub struct LocalLockTable {
-    /// Keys whose write lock is held, by a call of any node.
+    /// The tokens of all write locks in the cluster.
     writing: DashMap<Arc<StateKey>, FencingToken>,
-    /// This node's calls that asked for locks, and those that they hold.
+    /// This node's calls that have used locks, with the locks that they hold.
     calls: DashMap<CallId, Vec<(StateKey, LockMode)>>,
     tickets: AtomicU64,
     listeners: RwLock<Vec<Arc<dyn LockListener>>>,
-    /// Requests that did not fit into the inbox, until the driver takes them: at most a few per
-    /// call.
+    /// Requests that did not fit into the driver's inbox: at most a few per call.
     late: Mutex<VecDeque<(LockRequest, Option<LockReply>)>>,
     late_len: AtomicUsize,
 }
 
 impl LocalLockTable {
-    /// A new ticket.
     pub fn ticket(&self) -> u64 {
         self.tickets.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// A call asks for a lock.
+    /// Registers a call as a user of locks, and notifies the listeners of its request.
     pub fn asks(&self, call: CallId) {
         self.asks_quietly(call);
         self.listeners.read().iter().for_each(|listener| listener.asks(call));
     }
 
-    /// The same, without telling the listeners.
+    /// Registers a call as a user of locks.
     pub fn asks_quietly(&self, call: CallId) {
         self.calls.entry(call).or_default();
     }
@@ -51,26 +49,23 @@ impl LocalLockTable {
         !self.calls.is_empty()
     }
 
-    /// A call stands in line.
     pub fn queued(&self, call: CallId) {
         self.listeners.read().iter().for_each(|listener| listener.queued(call));
     }
 
-    /// A call has a lock.
     pub fn holds(&self, call: CallId, key: StateKey, mode: LockMode) {
-        // If the call has ended meanwhile, it is not in the table any more.
+        // A call that has completed in the meantime is no longer in the table.
         if let Some(mut held) = self.calls.get_mut(&call) {
             held.push((key, mode));
         }
     }
 
-    /// A lock ended other than by its release.
     pub fn ended(&self, call: CallId, key: &StateKey, mode: LockMode) {
         self.release(call, key, mode);
         self.listeners.read().iter().for_each(|listener| listener.ended(call, key, mode));
     }
 
-    /// Forgets a lock that a call held; returns whether it did.
+    /// Removes a lock from those that a call holds, and returns whether it was held.
     pub fn release(&self, call: CallId, key: &StateKey, mode: LockMode) -> bool {
         let Some(mut held) = self.calls.get_mut(&call) else { return false };
         let before = held.len();
@@ -78,34 +73,31 @@ impl LocalLockTable {
         held.len() < before
     }
 
-    /// Forgets a call; returns whether it ever used locks.
+    /// Removes a call, and returns whether it had used locks.
     pub fn ends(&self, call: CallId) -> bool {
         self.calls.remove(&call).is_some()
     }
 
-    /// The token of the write lock of a key.
     pub fn write_locked(&self, key: &StateKey) -> Option<FencingToken> {
         self.writing.get(key).map(|token| *token)
     }
 
-    /// Adds a listener.
     pub fn listen(&self, listener: Arc<dyn LockListener>) {
         self.listeners.write().push(listener);
     }
 
-    /// Whether no earlier request waits, so that the next one can go to the driver directly.
+    /// Whether a request can go directly to the inbox without overtaking an earlier one.
     pub fn in_order(&self) -> bool {
         self.late_len.load(Ordering::Acquire) == 0
     }
 
-    /// Keeps a request until the driver looks for it.
+    /// Queues a request until the driver next drains the overflow queue.
     pub fn later(&self, ask: LockRequest, reply: Option<LockReply>) {
         let mut late = self.late.lock();
         late.push_back((ask, reply));
         self.late_len.store(late.len(), Ordering::Release);
     }
 
-    /// Takes the kept requests.
     pub fn take_late(&self) -> VecDeque<(LockRequest, Option<LockReply>)> {
         if self.in_order() {
             return VecDeque::new();
@@ -115,7 +107,7 @@ impl LocalLockTable {
         std::mem::take(&mut *late)
     }
 
-    /// Publishes a change.
+    /// Updates the write locks after a change to the lock table.
     pub fn change(&self, change: LockChange) {
         match change {
             LockChange::Granted { key, mode: LockMode::Write, token, .. } => {
@@ -128,7 +120,7 @@ impl LocalLockTable {
         }
     }
 
-    /// Replaces the whole copy by this state.
+    /// Replaces the write locks with those of `locks`.
     pub fn replace(&self, locks: &LockTable) {
         let mut writing = std::collections::HashMap::new();
         for (key, token) in locks.write_locked() {

@@ -1,10 +1,9 @@
-//! The global locks: which calls hold them, which wait in a queue, and which wait for other calls.
-//! Pure and deterministic. A line is first come, first served: a reader behind a writer waits
-//! although others read, so that nobody starves.
+//! The replicated table of global locks: their holders, their queues, and the calls that await
+//! other calls. It is pure and deterministic.
 //!
-//! A request that would wait for ever is found when it is made, or when the wait for a call is made
-//! known that closes the circle; see [`cycles`](crate::consensus::locks::cycles).
-// The fields of the variants below say all by their names.
+//! Each queue is FIFO. To prevent starvation, a reader that is queued behind a writer waits even
+//! while other readers hold the lock. A deadlock is detected when the acquisition or await that
+//! causes it is applied; see [`cycles`](crate::consensus::locks::cycles).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,44 +15,43 @@ use crate::wire::consensus::SessionId;
 use crate::wire::locks::{FencingToken, LockAnswer, LockMode, LockOwner};
 use crate::wire::shards::StateKey;
 
-/// Locks held and requests in line, of all users: they are kept in memory by every node and travel
-/// whole in a snapshot.
+/// Maximum number of held locks and queued requests in the cluster. Every node keeps them in
+/// memory, and every snapshot contains all of them.
 pub const MAX_LOCKS: usize = 50_000;
-/// The same, of the keys of one user.
+/// Maximum number of held locks and queued requests on the keys of one user.
 pub const MAX_USER_LOCKS: usize = 10_000;
-/// Calls whose wait for others is known.
+/// Maximum number of await edges in the wait-for graph.
 pub const MAX_AWAITS: usize = 50_000;
-/// Calls that one call waits for at once; the wait for more is not made known.
+/// Maximum number of calls that one call awaits at once. A larger await is not recorded.
 pub const MAX_CHILDREN: usize = 256;
 
-/// How a lock ended.
+/// Why a lock was released.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LockEnd {
-    /// Its holder released it.
+    /// The holder unlocked it.
     Released,
-    /// Its holder ended, or did not want it any more when it was granted.
+    /// The holder completed, or withdrew its request after it was granted.
     Call,
-    /// The session of its holder's node ended.
+    /// The session of the holder's node ended.
     Session,
 }
 
-/// What happened to a lock.
+/// A change to the lock table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LockChange {
-    /// It was granted.
+    /// A request was granted, either immediately or from the queue.
     Granted { key: Arc<StateKey>, mode: LockMode, holder: LockOwner, token: FencingToken },
-    /// It ended.
+    /// A holder lost the lock.
     Ended { key: Arc<StateKey>, mode: LockMode, holder: LockOwner, how: LockEnd },
-    /// A request in line will never be granted, and left it.
+    /// A queued request was removed to break a deadlock.
     Refused { key: Arc<StateKey>, holder: LockOwner },
 }
 
-/// A lock that is held.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::consensus) struct HeldLock {
     pub(in crate::consensus) mode: LockMode,
     pub(in crate::consensus) holders: BTreeMap<LockOwner, FencingToken>,
-    /// By their number in line.
+    /// The waiting requests, by sequence number.
     pub(in crate::consensus) line: BTreeMap<u64, (LockOwner, LockMode)>,
 }
 
@@ -61,41 +59,41 @@ pub(in crate::consensus) struct HeldLock {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(in crate::consensus) struct CallLocks {
     pub(in crate::consensus) held: BTreeSet<Arc<StateKey>>,
-    /// Its place in a queue.
+    /// The key that it is queued for, and its sequence number in that queue.
     pub(in crate::consensus) waits: Option<(Arc<StateKey>, u64)>,
-    /// It continues when one of these has ended.
+    /// The calls that it awaits. It resumes when any of them completes.
     pub(in crate::consensus) awaits: Vec<CallId>,
 }
 
-/// All of them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LockTable {
     pub(in crate::consensus) keys: BTreeMap<Arc<StateKey>, HeldLock>,
     pub(in crate::consensus) parties: BTreeMap<LockOwner, CallLocks>,
-    /// Calls that others wait for, and who does.
+    /// For each awaited call, the calls that await it.
     pub(in crate::consensus) awaited: BTreeMap<CallId, BTreeSet<LockOwner>>,
-    /// Locks and requests per user.
+    /// The number of held locks and queued requests, per user.
     users: BTreeMap<String, usize>,
+    /// The sum of `per_user`.
     count: usize,
+    /// The number of await edges.
     awaits: usize,
+    /// The last sequence number given to a request.
     next: u64,
 }
 
-/// One lock, for people.
+/// A view of one lock, for status reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LockSnapshot {
-    /// Of which value.
     pub key: StateKey,
-    /// How it is held.
     pub mode: LockMode,
     /// The calls that hold it, with their tokens.
     pub holders: Vec<(LockOwner, FencingToken)>,
-    /// The calls that wait in its queue, and the mode that they want.
+    /// The queued calls in order, with the modes that they requested.
     pub waiters: Vec<(LockOwner, LockMode)>,
 }
 
 impl LockTable {
-    /// All locks, in the order of their keys; at most so many.
+    /// Lists up to `max` locks in key order.
     pub fn view(&self, most: usize) -> Vec<LockSnapshot> {
         let view = |(key, lock): (&Arc<StateKey>, &HeldLock)| LockSnapshot {
             key: StateKey::clone(key),
@@ -106,13 +104,13 @@ impl LockTable {
         self.keys.iter().take(most).map(view).collect()
     }
 
-    /// How a call holds a lock, and its token.
+    /// The mode and token with which `holder` holds the lock, if it does.
     pub fn held(&self, key: &StateKey, holder: &LockOwner) -> Option<(LockMode, FencingToken)> {
         let lock = self.keys.get(key)?;
         Some((lock.mode, *lock.holders.get(holder)?))
     }
 
-    /// Whether a call stands in line for a lock.
+    /// Whether `holder` is queued for the lock.
     pub fn waits(&self, key: &StateKey, holder: &LockOwner) -> bool {
         let waits = self.parties.get(holder).and_then(|party| party.waits.as_ref());
         waits.is_some_and(|(of, _)| **of == *key)
@@ -136,7 +134,7 @@ impl LockTable {
         held.filter_map(|(holder, key)| Some((&**key, self.keys.get(key)?.mode, holder.call)))
     }
 
-    /// Takes a lock, or a place in line for it, at this log index.
+    /// Grants a lock or queues the request, at log index `index`.
     pub fn acquire(
         &mut self,
         index: u64,
@@ -173,7 +171,6 @@ impl LockTable {
         LockAnswer::Queued
     }
 
-    /// Releases a lock.
     pub fn release(
         &mut self,
         index: u64,
@@ -192,7 +189,7 @@ impl LockTable {
         }
     }
 
-    /// A call does not want a lock any more, whether it waits for it or has it by now.
+    /// Withdraws a request, and releases the lock if it has been granted in the meantime.
     pub fn give_up(
         &mut self,
         index: u64,
@@ -208,7 +205,7 @@ impl LockTable {
         self.grant(index, key, changes);
     }
 
-    /// Calls have ended.
+    /// Removes all locks, requests and awaits of these calls.
     pub fn end(
         &mut self,
         index: u64,
@@ -230,15 +227,16 @@ impl LockTable {
         keys.iter().for_each(|key| self.grant(index, key, changes));
     }
 
-    /// A session is over, and all its locks with it.
+    /// Removes all locks, requests and awaits of a session that has ended.
     pub fn session_over(&mut self, index: u64, session: SessionId, changes: &mut Vec<LockChange>) {
         let of = |holder: &&LockOwner| holder.session == session;
         let holders: Vec<LockOwner> = self.parties.keys().filter(of).copied().collect();
         self.end(index, &holders, LockEnd::Session, changes);
     }
 
-    /// A call waits for others, or for none any more. When that closes a circle, the requests in
-    /// line that stand in it are refused. Whether the wait is known from now on.
+    /// Replaces the calls that `holder` awaits. If that causes a deadlock, queued requests are
+    /// rejected until it is resolved. Returns false if the await exceeds a limit and is not
+    /// recorded.
     pub fn awaits(
         &mut self,
         index: u64,
@@ -286,7 +284,7 @@ impl LockTable {
         self.forget_party(holder);
     }
 
-    /// Grants a lock to the first in line, and to those behind that may have it too.
+    /// Grants the lock to as many requests from the head of its queue as are compatible.
     fn grant(&mut self, index: u64, key: &StateKey, changes: &mut Vec<LockChange>) {
         let Some((key, _)) = self.keys.get_key_value(key) else { return };
         let key = key.clone();
@@ -300,6 +298,10 @@ impl LockTable {
             lock.line.pop_first();
             lock.mode = mode;
             lock.holders.insert(holder, index);
+            debug_assert!(
+                mode == LockMode::Read || lock.holders.len() == 1,
+                "granted a write lock that has other holders"
+            );
             let party = self.parties.entry(holder).or_default();
             party.waits = None;
             party.held.insert(key.clone());
@@ -311,7 +313,7 @@ impl LockTable {
         }
     }
 
-    /// A call leaves the line that it stands in, if it does.
+    /// Removes the call's queued request, if it has one.
     fn leave_line(&mut self, holder: &LockOwner) {
         let Some(party) = self.parties.get_mut(holder) else { return };
         let Some((key, number)) = party.waits.take() else { return };
@@ -350,6 +352,7 @@ impl LockTable {
         }
     }
 
+    /// Increments or decrements the number of locks and requests that count towards the limits.
     fn counted(&mut self, user: &str, more: bool) {
         if more {
             self.count += 1;
@@ -359,6 +362,7 @@ impl LockTable {
             }
             return;
         }
+        debug_assert!(self.users.contains_key(user), "removed a lock that was never counted");
         self.count -= 1;
         if let Some(count) = self.users.get_mut(user) {
             *count -= 1;
@@ -369,7 +373,7 @@ impl LockTable {
     }
 }
 
-/// What a snapshot holds of them.
+/// The serialized form of the lock table in a Raft snapshot.
 #[derive(Archive, Serialize, Deserialize, Default)]
 pub struct LocksImage {
     keys: Vec<LockKeyImage>,
@@ -386,7 +390,6 @@ struct LockKeyImage {
 }
 
 impl LockTable {
-    /// What a snapshot holds of them.
     pub fn image(&self) -> LocksImage {
         let key = |(key, lock): (&Arc<StateKey>, &HeldLock)| LockKeyImage {
             key: StateKey::clone(key),
@@ -402,7 +405,6 @@ impl LockTable {
         }
     }
 
-    /// The locks of which a snapshot holds this.
     pub fn restore(image: LocksImage) -> Self {
         let mut locks = Self { next: image.next, ..Self::default() };
         for LockKeyImage { key, mode, holders, line } in image.keys {

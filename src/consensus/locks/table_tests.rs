@@ -18,7 +18,7 @@ fn on_node(call: u128, node: u64) -> LockOwner {
     LockOwner { call: CallId(call), session }
 }
 
-/// Locks, and what happened to them; each command is an entry of its own.
+/// A lock table and its changes. Each command has its own log index.
 #[derive(Default)]
 struct LockTableFixture {
     locks: LockTable,
@@ -53,7 +53,7 @@ impl LockTableFixture {
         self.locks.end(self.index, &holders, LockEnd::Call, &mut self.changes);
     }
 
-    /// Who was granted something since the last time it was asked.
+    /// Drains the changes, and returns the granted calls with their tokens.
     fn granted(&mut self) -> Vec<(u128, FencingToken)> {
         let granted = |change| match change {
             LockChange::Granted { holder, token, .. } => Some((holder.call.0, token)),
@@ -118,10 +118,10 @@ fn a_circle_of_locks_is_refused_at_once() {
     assert_eq!(world.acquire(3, "a", Read), Deadlock);
     world.granted();
     world.release(3, "c", Write);
-    assert_eq!(world.granted(), [(2, 7)], "the others go on");
+    assert_eq!(world.granted(), [(2, 7)], "the other calls proceed");
 }
 
-/// Also by way of somebody who stands in line before.
+/// The cycle runs through a call that is ahead in the queue.
 #[test]
 fn a_circle_through_the_line_is_refused() {
     let mut world = LockTableFixture::default();
@@ -147,7 +147,7 @@ fn a_child_that_asks_for_its_waiting_parents_lock_is_refused() {
     world.awaits(1, &[2]);
     assert_eq!(world.refused(), [3]);
     world.release(1, "k", Write);
-    assert_eq!(world.granted(), [], "it has left the line");
+    assert_eq!(world.granted(), [], "it has left the queue");
 }
 
 #[test]
@@ -256,7 +256,7 @@ fn a_user_may_not_take_all_there_is() {
     assert!(matches!(world.acquire(7, "more", Write), Granted(_)));
 }
 
-/// Follows each wait to what it waits for, without the short cuts.
+/// The calls that can proceed, computed naively as a reference.
 fn may_go_on(locks: &LockTable) -> BTreeSet<CallId> {
     let mut free: BTreeSet<CallId> = BTreeSet::new();
     loop {
@@ -289,7 +289,7 @@ fn may_go_on(locks: &LockTable) -> BTreeSet<CallId> {
 
 fn check(locks: &LockTable) {
     for lock in locks.keys.values() {
-        assert!(!lock.holders.is_empty(), "a line without a holder");
+        assert!(!lock.holders.is_empty(), "a queue without a holder");
         assert!(lock.mode == Read || lock.holders.len() == 1, "a writer is not alone");
     }
     let free = may_go_on(locks);
@@ -298,8 +298,8 @@ fn check(locks: &LockTable) {
     assert_eq!(LockTable::restore(locks.image()), *locks, "a snapshot gives the same");
 }
 
-/// Each request of a call that holds something looks for circles: not along the whole line, in which
-/// thousands may stand, when nobody waits for the call.
+/// Every request checks for cycles. If nothing waits for the call, that must not traverse the
+/// queue, which may hold thousands of requests.
 #[test]
 fn who_is_waited_for_by_nobody_is_in_no_circle() {
     let mut world = LockTableFixture::default();
@@ -309,12 +309,12 @@ fn who_is_waited_for_by_nobody_is_in_no_circle() {
         assert!(!world.locks.may_close_circle(holder(call)));
     }
     assert_eq!(world.acquire(3_000, "own7", Write), Queued);
-    assert!(!world.locks.may_close_circle(holder(7)), "who waits for it stands in another line");
+    assert!(!world.locks.may_close_circle(holder(7)), "its waiter is in another queue");
     assert_eq!(world.acquire(0, "own1999", Write), Deadlock);
 }
 
-/// Whatever calls do, nobody waits for ever, no writer has company, and who is refused would have
-/// waited for ever.
+/// For random operations: no call is left deadlocked, writers are exclusive, and only requests that
+/// would deadlock are rejected.
 #[test]
 fn no_sequence_leaves_anybody_stuck() {
     let mut refusals = 0;
@@ -361,5 +361,5 @@ fn no_sequence_leaves_anybody_stuck() {
             check(&world.locks);
         }
     }
-    assert!(refusals > 50, "{refusals}: the circles that were tried are too few");
+    assert!(refusals > 50, "too few deadlocks were exercised: {refusals}");
 }

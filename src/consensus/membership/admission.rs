@@ -1,17 +1,19 @@
-//! Whether this member may take part in Raft at all. Pure.
+//! Decides whether this node may participate in Raft, as a pure state machine.
 //!
-//! A voter that lost its log must not vote or acknowledge again: a majority would count on entries
-//! that it has forgotten. An empty log alone does not tell a first start from a loss. So each log
-//! has a random number, its *birth*, which others remember. A member that is not admitted sends it
-//! in a join request ([`JoinRequest`](crate::wire::consensus::ConsensusMessage::JoinRequest)):
-//! - a founder with an empty log sends it to the other founding voters, which write the birth down
-//!   before they answer. It founds the group when more than half of them have done so. If its log
-//!   was lost, at least one of these remembers the earlier birth;
-//! - a node that joined sends it to the leader that writes to it. The birth is in the replicated
-//!   state from the node's first session on, and a node that never had a session does not vote.
+//! A voter that lost its log must not vote or acknowledge entries again, because a majority would
+//! rely on entries that it has forgotten. An empty log does not distinguish a first start from data
+//! loss. Each log therefore has a random *log id*, which other nodes remember. A node with an empty
+//! log presents it in a [`JoinRequest`](crate::wire::consensus::ConsensusMessage::JoinRequest):
+//! - An initial member sends it to the other initial voters, its *witnesses*, which persist it
+//!   before they respond. The node bootstraps its log once a majority of the witnesses have
+//!   responded. Two such majorities intersect, so if it had an earlier log, a witness remembers
+//!   that log's id.
+//! - A node that joins later sends it to the leader that contacts it. The log id is in the
+//!   replicated state from the node's first session on, and a node that never had a session is not
+//!   made a voter.
 //!
-//! Until then it drops Raft messages. A node that hears of no leader also sends join requests, to
-//! all nodes that it knows: if it was removed, they tell it so.
+//! A node drops Raft messages until it is admitted. An admitted node that has no leader also sends
+//! join requests, to all nodes that it knows, so that it finds out if it has been removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,23 +23,22 @@ use crate::consensus::raft::group_config::GroupConfig;
 use crate::id::NodeId;
 use crate::wire::consensus::JoinVerdict;
 
-/// Ticks between join requests while this member is not admitted.
+/// Ticks between the join requests of a node that is bootstrapping.
 const OFTEN: u32 = 2;
 /// Ticks without a leader after which an admitted member sends join requests.
 const SELDOM: u32 = 40;
 
-/// How far a member's admission is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum AdmissionStage {
-    /// It takes part.
+    /// Participating in Raft.
     In,
-    /// It founds the group when enough of these have noted its birth.
+    /// Waiting for a majority of `witnesses` to record the log id.
     Founding { witnesses: Vec<NodeId>, noted: BTreeSet<NodeId> },
-    /// It waits for the leader's answer.
+    /// Waiting for the leader's response.
     Joining,
 }
 
-/// What a member knows of its own admission, and the births that it has noted for others.
+/// This node's admission, and the log ids that it has witnessed for other nodes.
 #[derive(Debug)]
 pub struct MemberAdmission {
     me: NodeId,
@@ -48,8 +49,9 @@ pub struct MemberAdmission {
 }
 
 impl MemberAdmission {
-    /// Of a log with this birth; `blank` says whether nothing is in it, `founds` which group the
-    /// node is to found then, `witnessed` the births that it has noted.
+    /// `is_log_empty` describes the log with this id. `bootstrap_config` is the initial
+    /// configuration if this node is an initial member, and `witnessed` has the log ids that it
+    /// persisted earlier.
     pub fn new(
         me: NodeId,
         birth: u64,
@@ -68,22 +70,20 @@ impl MemberAdmission {
         Self { me, birth, stage, witnessed, ticks: 0 }
     }
 
-    /// The birth of this node's log.
     pub fn birth(&self) -> u64 {
         self.birth
     }
 
-    /// Whether this member takes part.
     pub fn admitted(&self) -> bool {
         self.stage == AdmissionStage::In
     }
 
-    /// Whether it waits to found the group.
+    /// Whether this node is waiting to bootstrap its log.
     pub fn founds(&self) -> bool {
         matches!(self.stage, AdmissionStage::Founding { .. })
     }
 
-    /// Whether enough have noted the birth to found the group.
+    /// Whether a majority of the witnesses have recorded the log id.
     pub fn may_found(&self) -> bool {
         match &self.stage {
             AdmissionStage::Founding { witnesses, noted } => {
@@ -94,7 +94,7 @@ impl MemberAdmission {
         }
     }
 
-    /// The witnesses that have not answered, for people.
+    /// The witnesses that have not responded yet.
     pub fn missing(&self) -> Vec<NodeId> {
         match &self.stage {
             AdmissionStage::Founding { witnesses, noted } => {
@@ -104,13 +104,13 @@ impl MemberAdmission {
         }
     }
 
-    /// The group was founded here.
+    /// Admits this node after it has bootstrapped its log.
     pub fn founded(&mut self) {
+        debug_assert!(self.may_found(), "bootstrapped without a majority of the witnesses");
         self.stage = AdmissionStage::In;
     }
 
-    /// At each tick: the nodes to send a join request to. `known` are the nodes of the group, as
-    /// far as is known.
+    /// Returns the nodes to send a join request to at this tick. `known` lists all known nodes.
     pub fn tick(&mut self, leader: bool, known: impl Iterator<Item = NodeId>) -> Vec<NodeId> {
         self.ticks += 1;
         match &self.stage {
@@ -132,19 +132,22 @@ impl MemberAdmission {
         }
     }
 
-    /// A Raft message came from a node: returns the node to send a join request to because of it.
+    /// Returns the node to send a join request to, if a Raft message from `from` calls for one.
     pub fn heard(&self, from: NodeId) -> Option<NodeId> {
         (self.stage == AdmissionStage::Joining).then_some(from)
     }
 
-    /// Whether the birth in a node's join request contradicts the one that is known.
+    /// Whether a node's log id differs from the one witnessed here, or from the one `recorded` in
+    /// the replicated state.
     pub fn contradicts(&self, from: NodeId, birth: u64, recorded: Option<u64>) -> bool {
         let other = |known: &u64| *known != birth;
         self.witnessed.get(&from).is_some_and(other) || recorded.as_ref().is_some_and(other)
     }
 
-    /// Notes a birth. Returns what must be durable before the answer, if it is new.
+    /// Records a node's log id. If it is new, returns the table that must be persisted before the
+    /// response is sent.
     pub fn note(&mut self, from: NodeId, birth: u64) -> Option<&BTreeMap<NodeId, u64>> {
+        debug_assert!(!self.contradicts(from, birth, None), "witnessed two log ids for {from}");
         if self.witnessed.contains_key(&from) || self.witnessed.len() >= MAX_NODES {
             return None;
         }
@@ -152,12 +155,11 @@ impl MemberAdmission {
         Some(&self.witnessed)
     }
 
-    /// Whether a birth is noted.
     pub fn noted(&self, from: NodeId, birth: u64) -> bool {
         self.witnessed.get(&from) == Some(&birth)
     }
 
-    /// Takes the answer of a node to this member's join request.
+    /// Handles a response to this node's join request.
     pub fn answered(&mut self, from: NodeId, verdict: JoinVerdict) -> Result<(), FatalError> {
         match verdict {
             JoinVerdict::Removed => return Err(FatalError::Removed(self.me)),
@@ -194,7 +196,7 @@ mod tests {
         assert_eq!(node.tick(false, [].into_iter()), nodes(&[2, 3]));
         node.answered(NodeId(2), JoinVerdict::Noted).unwrap();
         node.answered(NodeId(9), JoinVerdict::Noted).unwrap();
-        assert!(!node.may_found(), "one that was lost could have met the other one");
+        assert!(!node.may_found(), "a lost log could have been witnessed by the other voter");
         assert_eq!(node.missing(), nodes(&[3]));
         node.answered(NodeId(3), JoinVerdict::Noted).unwrap();
         assert!(node.may_found() && !node.admitted());

@@ -1,4 +1,4 @@
-//! Who the node of a data directory is: its id, its cluster, and how often it has started.
+//! The identity file of a data directory: its node, its cluster and the node's incarnation.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -8,11 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{ClusterId, Incarnation, NodeId};
 
-/// Name of the file in the data directory.
 const FILE: &str = "identity.json";
-/// Format of the file.
+/// Format version of the file.
 const FORMAT: u32 = 1;
-/// Largest identity file read, in bytes.
+/// Maximum number of bytes read from the file.
 const MAX_FILE: u64 = 4096;
 
 #[derive(Serialize, Deserialize)]
@@ -27,38 +26,20 @@ struct DataIdentity {
 /// Why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DataIdentityError {
-    /// It belongs to somebody else.
+    /// The directory belongs to another node or cluster.
     #[error(
-        "{path} belongs to {found}, not to {wanted}: give this node another --data-dir, or start \
-         it as the node that the directory is of"
+        "{path} belongs to {found}, not to {wanted}; use a different --data-dir, or start the \
+         node that the directory belongs to"
     )]
-    Foreign {
-        /// The file.
-        path: PathBuf,
-        /// Whose it is.
-        found: String,
-        /// Who was to be started.
-        wanted: String,
-    },
-    /// It cannot be understood.
+    Foreign { path: PathBuf, found: String, wanted: String },
+    /// The file is invalid.
     #[error(
-        "{path} is damaged ({why}): restore it from a backup; it must not be made anew, since \
-             a node that forgot its past must not vote again"
+        "{path} is corrupt ({why}); restore it from a backup and do not recreate it, because a \
+         node that has lost its history must not vote again"
     )]
-    Damaged {
-        /// The file.
-        path: PathBuf,
-        /// What the check found.
-        why: String,
-    },
-    /// Reading or writing failed.
-    #[error("{path} could not be read or written: {error}")]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// The system's words.
-        error: std::io::Error,
-    },
+    Damaged { path: PathBuf, why: String },
+    #[error("failed to read or write {path}: {error}")]
+    Io { path: PathBuf, error: std::io::Error },
 }
 
 /// Whether a node has been started with this directory.
@@ -66,8 +47,8 @@ pub fn is_of_a_node(dir: &Path) -> bool {
     dir.join(FILE).exists()
 }
 
-/// Checks that `dir` is of this node of this cluster (or of nobody yet), counts the start, and
-/// gives its number; durable on return. Blocks on the disk.
+/// Checks that `dir` is unused or belongs to this node and cluster, then increments and returns the
+/// incarnation. Blocks until the new incarnation is durable.
 pub fn load_and_bump(
     dir: &Path,
     node: NodeId,
@@ -82,7 +63,7 @@ pub fn load_and_bump(
     };
     let incarnation = before.checked_add(1).ok_or_else(|| DataIdentityError::Damaged {
         path: path.clone(),
-        why: format!("no node starts {before} times"),
+        why: format!("incarnation {before} is out of range"),
     })?;
     let identity =
         DataIdentity { format: FORMAT, cluster: cluster.to_string(), node: node.0, incarnation };
@@ -112,7 +93,10 @@ fn check(
     let found: DataIdentity =
         serde_json::from_str(text).map_err(|error| damaged(error.to_string()))?;
     if found.format != FORMAT {
-        let why = format!("it has format {}, and this build reads {FORMAT}", found.format);
+        let why = format!(
+            "its format version is {}, but this build supports only {FORMAT}",
+            found.format
+        );
         return Err(damaged(why));
     }
     if found.node != node.0 || found.cluster != cluster.to_string() {

@@ -1,4 +1,4 @@
-//! Join requests: when this member sends them, and what it answers to those of others.
+//! Sends this node's join requests, and responds to those of other nodes.
 
 use crate::consensus::core::{ConsensusCore, CoreEffect, EffectSink};
 use crate::consensus::raft::fatal_error::FatalError;
@@ -7,8 +7,8 @@ use crate::id::NodeId;
 use crate::wire::consensus::{CommandResponse, ConsensusMessage, JoinVerdict};
 
 impl<D: RaftDisk> ConsensusCore<D> {
-    /// Whether Raft messages of this node are accepted. A node that was removed and has left the
-    /// group is told so.
+    /// Whether to process a Raft message from `from`. Queues a join request if this node is waiting
+    /// for admission, and a `Removed` verdict if the sender has left the cluster.
     pub(in crate::consensus) fn may_speak(&mut self, from: NodeId) -> bool {
         if let Some(leader) = self.admission.heard(from) {
             let birth = self.admission.birth();
@@ -22,26 +22,26 @@ impl<D: RaftDisk> ConsensusCore<D> {
         self.admission.admitted()
     }
 
+    /// Whether a node has been removed from both the member table and the Raft configuration.
     fn is_out(&self, node: NodeId) -> bool {
         let machine = self.raft.machine();
         machine.members().was_removed(node) && !machine.conf().contains(node)
     }
 
-    /// Sends the join requests that are due at this tick.
+    /// Queues the join requests that are due at this tick.
     pub(in crate::consensus) fn ask_to_join(&mut self) {
         let machine = self.raft.machine();
         let known = machine.conf().all().chain(machine.members().all().keys().copied());
         let whom = self.admission.tick(self.raft.hears_leader(), known);
         let (birth, founds) = (self.admission.birth(), self.admission.founds());
         if founds && !whom.is_empty() {
-            tracing::debug!(missing = ?whom, "the first start waits for the other voters");
+            tracing::debug!(missing = ?whom, "bootstrap is waiting for other initial voters");
         }
         for node in whom {
             self.join_messages.insert(node, ConsensusMessage::JoinRequest { birth, founds });
         }
     }
 
-    /// Answers the join request of a node.
     pub(in crate::consensus) fn answer_join_request(
         &mut self,
         from: NodeId,
@@ -72,15 +72,14 @@ impl<D: RaftDisk> ConsensusCore<D> {
         self.join_messages.insert(from, ConsensusMessage::JoinAnswer(verdict));
     }
 
-    /// Takes the answer to a join request of this member.
     pub(in crate::consensus) fn answered(&mut self, from: NodeId, verdict: JoinVerdict) {
         if let Err(fatal) = self.admission.answered(from, verdict) {
             self.fatal = Some(fatal);
         }
     }
 
-    /// Takes the answer to the proposal that opens this node's session. Being refused is fatal,
-    /// unless the node was removed: then it takes part for as long as its vote counts.
+    /// Handles the response to the proposal that opens this node's session. A rejection is fatal
+    /// unless the node was removed, in which case it participates for as long as it is a voter.
     pub(in crate::consensus) fn session_answered(
         &self,
         answer: CommandResponse,
@@ -95,7 +94,8 @@ impl<D: RaftDisk> ConsensusCore<D> {
         }
     }
 
-    /// Sends join requests and answers. An error means that this member was removed and must end.
+    /// Sends the queued join requests and responses. An error means that this node must stop, for
+    /// example because it was removed.
     pub(in crate::consensus) fn still_in(
         &mut self,
         sink: EffectSink<'_>,
@@ -106,8 +106,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
         if let Some(fatal) = self.fatal.take() {
             return Err(fatal);
         }
-        // While its vote counts, a removed member takes part, until the change that takes it out is
-        // applied.
+        // A removed voter participates until the configuration change that removes it is applied.
         let machine = self.raft.machine();
         if machine.members().was_removed(self.me) && !machine.conf().votes(self.me) {
             return Err(FatalError::Removed(self.me));

@@ -1,4 +1,4 @@
-//! The part of the state that says who belongs to the cluster. Pure and deterministic.
+//! The replicated table of cluster members. It is pure and deterministic.
 
 use std::collections::BTreeMap;
 
@@ -11,50 +11,46 @@ use crate::wire::members::{
     ClusterAuthority, ClusterMember, JoinToken, KeyHash, MemberCommand, TokenHash,
 };
 
-/// Most nodes of a cluster. It also bounds what is remembered of nodes: their sessions and the
-/// answers to their proposals.
+/// Maximum number of nodes in a cluster. It also bounds the per-node replicated state: sessions and
+/// recent proposal responses.
 pub const MAX_NODES: usize = 256;
-/// Join tokens that may be open at once.
+/// Maximum number of outstanding join tokens.
 pub const MAX_JOIN_TOKENS: usize = 1000;
-/// Longest address of a node, in bytes.
+/// Maximum length of a node's address, in bytes.
 pub const MAX_ADDRESS: usize = 256;
-/// Keys that a node may show at once: the one in use, and the one that replaces it.
+/// A node has at most two keys: the current one and, during a rotation, its replacement.
 const MAX_KEYS: usize = 2;
 
-/// The members of the cluster, its authority, and the tokens with which nodes join.
+/// The members of the cluster, its certificate authority and its join tokens.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 pub struct MemberTable {
-    /// The nodes that vote from the first entry on; empty until the cluster is founded.
+    /// The members at bootstrap; empty before it.
     founders: Vec<NodeId>,
     members: BTreeMap<NodeId, ClusterMember>,
-    /// The largest id ever given: ids below it that are not members were removed.
+    /// The highest node id ever assigned. Any id up to it that is not a member has been removed.
     newest: u64,
     join_tokens: Vec<JoinToken>,
     authority: Option<ClusterAuthority>,
 }
 
 impl MemberTable {
-    /// Whether the cluster was founded: before, the configuration says who belongs to it.
+    /// Whether the cluster has been bootstrapped. Until then, the settings define the members.
     pub fn founded(&self) -> bool {
         !self.founders.is_empty()
     }
 
-    /// The members of the first entry.
     pub fn founders(&self) -> &[NodeId] {
         &self.founders
     }
 
-    /// All members, by id.
     pub fn all(&self) -> &BTreeMap<NodeId, ClusterMember> {
         &self.members
     }
 
-    /// A member.
     pub fn get(&self, node: NodeId) -> Option<&ClusterMember> {
         self.members.get(&node)
     }
 
-    /// Whether a node was a member and is not one any more.
     pub fn was_removed(&self, node: NodeId) -> bool {
         self.founded() && node.0 <= self.newest && !self.members.contains_key(&node)
     }
@@ -64,12 +60,13 @@ impl MemberTable {
         self.authority.as_ref()
     }
 
-    /// The join tokens that are left.
+    /// The join tokens that have uses left, which may include expired ones.
     pub fn join_tokens(&self) -> &[JoinToken] {
         &self.join_tokens
     }
 
-    /// A node opens its session and shows this key; an error says why it may not.
+    /// Checks that a node may open a session with this key, and returns whether the table changed.
+    /// The first key that an initial member presents is trusted and recorded.
     pub(in crate::consensus) fn opens(
         &mut self,
         node: NodeId,
@@ -80,8 +77,8 @@ impl MemberTable {
         }
         let Some(member) = self.members.get_mut(&node) else {
             return Err(format!(
-                "{node} is no member of the cluster: it was removed, or never joined; start it \
-                 with an empty data directory and `--join`"
+                "node {node} is not a member of the cluster (it was removed or never joined); \
+                 start it with an empty data directory and `--join`"
             ));
         };
         match key {
@@ -90,14 +87,14 @@ impl MemberTable {
                 Ok(true)
             }
             Some(key) if !member.keys.contains(&key) => {
-                Err(format!("{node} shows a key that is not its own"))
+                Err(format!("node {node} presented a key that is not registered for it"))
             }
             _ => Ok(false),
         }
     }
 
-    /// Makes a change. Nothing changes unless the answer is [`CommandResponse::Done`] or
-    /// [`CommandResponse::Joined`].
+    /// Applies a command. Unless the response is [`CommandResponse::Done`] or
+    /// [`CommandResponse::Joined`], nothing changes except that expired join tokens may be dropped.
     pub(in crate::consensus) fn change(&mut self, command: MemberCommand) -> CommandResponse {
         match command {
             MemberCommand::Found { members, authority, .. } => self.found(members, authority),
@@ -126,7 +123,9 @@ impl MemberTable {
                     member.keys = vec![key];
                     CommandResponse::Done
                 }
-                Some(_) => CommandResponse::Refused(format!("{node} has no such key")),
+                Some(_) => {
+                    CommandResponse::Refused(format!("the key is not registered for node {node}"))
+                }
                 None => CommandResponse::NotFound,
             },
             MemberCommand::SetAuthority(authority) => self.set_authority(authority),
@@ -139,10 +138,10 @@ impl MemberTable {
         authority: Option<ClusterAuthority>,
     ) -> CommandResponse {
         if self.founded() {
-            return CommandResponse::Refused("the cluster was founded before".into());
+            return CommandResponse::Refused("the cluster has already been bootstrapped".into());
         }
         if members.is_empty() || members.len() > MAX_NODES {
-            return CommandResponse::Refused(format!("a cluster has 1 to {MAX_NODES} nodes"));
+            return CommandResponse::Refused(format!("a cluster must have 1 to {MAX_NODES} nodes"));
         }
         self.founders = members.iter().map(|member| member.node).collect();
         self.newest = self.founders.iter().map(|node| node.0).max().unwrap_or(0);
@@ -153,10 +152,12 @@ impl MemberTable {
 
     fn put_join_token(&mut self, token: JoinToken) -> CommandResponse {
         if token.uses == 0 {
-            return CommandResponse::Refused("a join token lets in at least one node".into());
+            return CommandResponse::Refused("a join token must allow at least one use".into());
         }
         if self.join_tokens.len() >= MAX_JOIN_TOKENS {
-            let why = format!("{MAX_JOIN_TOKENS} join tokens are open; revoke some first");
+            let why = format!(
+                "the limit of {MAX_JOIN_TOKENS} join tokens has been reached; revoke some first"
+            );
             return CommandResponse::Refused(why);
         }
         self.join_tokens.retain(|old| old.hash != token.hash);
@@ -171,7 +172,7 @@ impl MemberTable {
         replaces: Option<NodeId>,
         now_ms: u64,
     ) -> CommandResponse {
-        // A node whose answer was lost asks again, perhaps with a token that is used up by now.
+        // A node that lost the response retries, possibly with a token that it has used up.
         let known =
             |member: &&ClusterMember| member.keys.iter().any(|key| joiner.keys.contains(key));
         if let Some(member) = self.members.values().find(known) {
@@ -179,12 +180,14 @@ impl MemberTable {
         }
         self.join_tokens.retain(|token| token.expires_ms > now_ms);
         let Some(at) = self.join_tokens.iter().position(|known| known.hash == token) else {
-            let why = "the join token is not known, expired, used up, or from before the authority \
-                       was replaced; an admin makes one with `faasm nodes token`";
+            let why = "the join token is unknown, expired, used up, or older than the current \
+                       certificate authority; ask an admin to create one with `faasm nodes token`";
             return CommandResponse::Refused(why.into());
         };
         if joiner.quic.len() > MAX_ADDRESS || joiner.http.len() > MAX_ADDRESS {
-            return CommandResponse::Refused(format!("an address has at most {MAX_ADDRESS} bytes"));
+            return CommandResponse::Refused(format!(
+                "a node address must be at most {MAX_ADDRESS} bytes long"
+            ));
         }
         let taken = |member: &&ClusterMember| {
             Some(member.node) != replaces
@@ -193,15 +196,17 @@ impl MemberTable {
         if let Some(other) = self.members.values().find(taken) {
             let (node, quic, http) = (other.node, &other.quic, &other.http);
             return CommandResponse::Refused(format!(
-                "{node} has that address already (QUIC {quic}, HTTP {http}): remove {node} first, \
-                 or take its place with `--replace {node}`"
+                "node {node} already uses that address (QUIC {quic}, HTTP {http}); remove \
+                 {node} first, or replace it with `--replace {node}`"
             ));
         }
         if replaces.is_some_and(|node| !self.members.contains_key(&node)) {
             return CommandResponse::NotFound;
         }
         if self.members.len() >= MAX_NODES && replaces.is_none() {
-            return CommandResponse::Refused(format!("a cluster has at most {MAX_NODES} nodes"));
+            return CommandResponse::Refused(format!(
+                "the cluster has reached its limit of {MAX_NODES} nodes"
+            ));
         }
         if let Some(node) = replaces {
             self.members.remove(&node);
@@ -225,7 +230,9 @@ impl MemberTable {
             return CommandResponse::NotFound;
         }
         if self.members.len() == 1 {
-            return CommandResponse::Refused(format!("{node} is the only node of the cluster"));
+            return CommandResponse::Refused(format!(
+                "cannot remove node {node}: it is the only node in the cluster"
+            ));
         }
         self.members.remove(&node);
         CommandResponse::Done
@@ -234,7 +241,9 @@ impl MemberTable {
     fn add_key(&mut self, node: NodeId, key: KeyHash) -> CommandResponse {
         let taken = |member: &ClusterMember| member.node != node && member.keys.contains(&key);
         if self.members.values().any(taken) {
-            return CommandResponse::Refused("another node has that key".into());
+            return CommandResponse::Refused(
+                "the key is already registered for another node".into(),
+            );
         }
         let Some(member) = self.members.get_mut(&node) else { return CommandResponse::NotFound };
         member.keys.retain(|known| *known != key);
@@ -253,7 +262,9 @@ impl MemberTable {
                 && authority.previous.is_none()
         });
         if !same && authority.generation != now + 1 {
-            let why = format!("the authority was changed meanwhile: its generation is {now}");
+            let why = format!(
+                "the certificate authority was changed concurrently; its generation is now {now}"
+            );
             return CommandResponse::Refused(why);
         }
         self.authority = Some(authority);
@@ -261,7 +272,7 @@ impl MemberTable {
     }
 }
 
-/// The nodes of a configuration, as members.
+/// The members that the settings define.
 pub fn configured(cluster: &ClusterConfig) -> Vec<ClusterMember> {
     let member = |node: &NodeAddress| ClusterMember {
         node: NodeId(node.id),

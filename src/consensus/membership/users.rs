@@ -1,4 +1,4 @@
-//! The part of the state that says who may use the cluster, and how much. Pure and deterministic.
+//! The replicated table of users, their tokens and their quotas. It is pure and deterministic.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -10,35 +10,31 @@ use crate::wire::users::{
     UserCommand, UserEntry, UserQuotas, UserRole, UserSettings, UserSettingsPut, UserToken,
 };
 
-/// Users of a cluster.
 pub const MAX_USERS: usize = 10_000;
-/// Tokens of one user.
+/// Maximum number of tokens per user.
 pub const MAX_TOKENS: usize = 100;
-/// Longest label of a token, in bytes.
+/// Maximum length of a token's label, in bytes.
 pub const MAX_LABEL: usize = 64;
-/// The name of the user that a new cluster has: an admin.
+/// The name of the admin that is created with the cluster.
 pub const FIRST_ADMIN: &str = "admin";
 
-/// Who may use the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct UserTable {
     users: BTreeMap<Name, UserEntry>,
-    /// Whose a token is.
+    /// An index from each token to its user.
     tokens: HashMap<TokenHash, Name>,
 }
 
 impl UserTable {
-    /// The users, by name.
     pub fn all(&self) -> &BTreeMap<Name, UserEntry> {
         &self.users
     }
 
-    /// A user.
     pub fn get(&self, name: &str) -> Option<&UserEntry> {
         self.users.get(name)
     }
 
-    /// Whose this token is, unless it is unknown or its time is over.
+    /// The user of a token, unless the token is unknown or has expired.
     pub fn owner(&self, token: TokenHash, now_ms: u64) -> Option<(&Name, &UserEntry)> {
         let (name, user) = self.users.get_key_value(self.tokens.get(&token)?)?;
         let valid = |known: &&UserToken| {
@@ -47,14 +43,14 @@ impl UserTable {
         user.tokens.iter().find(valid).map(|_| (name, user))
     }
 
-    /// Whether there is a user beside the first admin. From then on every request needs a token.
+    /// Whether every request needs a token, which is so once a user besides the first admin exists.
     pub fn tokens_needed(&self) -> bool {
         self.users.keys().any(|name| name.as_str() != FIRST_ADMIN)
     }
 
-    /// Makes the first admin.
+    /// Creates the first admin.
     pub(crate) fn found(&mut self, token: Option<TokenHash>, now_ms: u64) {
-        let Ok(name) = Name::new(FIRST_ADMIN) else { return };
+        let name = Name::new(FIRST_ADMIN).expect("the name of the first admin is valid");
         let token = token.map(|hash| UserToken {
             hash,
             label: "made with the cluster".to_owned(),
@@ -72,13 +68,13 @@ impl UserTable {
         self.users.insert(name, user);
     }
 
-    /// Whether an admin other than `but` has a token: somebody can still let others in.
+    /// Whether an admin other than `except` has a token, so that the cluster can still be managed.
     fn admin_can_enter(&self, but: Option<&Name>) -> bool {
         let others = self.users.iter().filter(|(name, _)| Some(*name) != but);
         others.into_iter().any(|(_, user)| user.role == UserRole::Admin && !user.tokens.is_empty())
     }
 
-    /// Makes a change; nothing changes unless the answer is [`CommandResponse::Done`].
+    /// Applies a command. Nothing changes unless the response is [`CommandResponse::Done`].
     pub(crate) fn change(&mut self, command: UserCommand) -> CommandResponse {
         let name = match &command {
             UserCommand::Put { name, .. }
@@ -123,16 +119,16 @@ impl UserTable {
         let full = self.users.len() >= MAX_USERS;
         let locked_out = !self.admin_can_enter(None);
         match self.users.get_mut(&name) {
-            Some(_) if new => CommandResponse::Refused(format!("there is a user {name} already")),
+            Some(_) if new => CommandResponse::Refused(format!("user {name} already exists")),
             Some(user) => {
                 (user.role, user.quotas) = (role, quotas);
                 CommandResponse::Done
             }
-            None if full => {
-                CommandResponse::Refused(format!("a cluster has at most {MAX_USERS} users"))
-            }
+            None if full => CommandResponse::Refused(format!(
+                "the cluster has reached its limit of {MAX_USERS} users"
+            )),
             None if locked_out => CommandResponse::Refused(
-                "no admin has a token, and with another user every request needs one: make one \
+                "adding a user makes tokens mandatory, but no admin has a token; create one \
                  first with `faasm user token admin`"
                     .to_owned(),
             ),
@@ -175,14 +171,18 @@ impl UserTable {
 
     fn put_token(&mut self, name: &Name, token: UserToken) -> CommandResponse {
         if token.label.len() > MAX_LABEL {
-            return CommandResponse::Refused(format!("a label has at most {MAX_LABEL} bytes"));
+            return CommandResponse::Refused(format!(
+                "a token label must be at most {MAX_LABEL} bytes long"
+            ));
         }
         if self.tokens.contains_key(&token.hash) {
-            return CommandResponse::Refused("that token exists already".into());
+            return CommandResponse::Refused("the token already exists".into());
         }
         let Some(user) = self.users.get_mut(name) else { return CommandResponse::NotFound };
         if user.tokens.len() >= MAX_TOKENS {
-            let why = format!("{name} has {MAX_TOKENS} tokens; revoke some first");
+            let why = format!(
+                "user {name} has reached the limit of {MAX_TOKENS} tokens; revoke some first"
+            );
             return CommandResponse::Refused(why);
         }
         self.tokens.insert(token.hash, name.clone());
@@ -206,19 +206,18 @@ impl UserTable {
         CommandResponse::Done
     }
 
-    /// What a snapshot holds.
     pub(in crate::consensus) fn image(&self) -> Vec<(String, UserEntry)> {
         self.users.iter().map(|(name, user)| (name.to_string(), user.clone())).collect()
     }
 
-    /// The settings of those who have any, by name, for a snapshot.
+    /// The settings of each user who has any, as JSON. A snapshot stores them separately.
     pub(in crate::consensus) fn settings(&self) -> impl Iterator<Item = (String, String)> {
         let with = self.users.iter().filter(|(_, user)| *user.settings != UserSettings::default());
         with.map(|(name, user)| (name.to_string(), user.settings.to_json()))
     }
 
-    /// From a snapshot, with the settings that `settings` has of a user; an error names the user that
-    /// cannot be.
+    /// Restores the table from a snapshot. `settings` looks up a user's settings. Fails if a name
+    /// or the settings are invalid.
     pub(in crate::consensus) fn restore(
         image: Vec<(String, UserEntry)>,
         mut settings: impl FnMut(&str) -> Option<String>,
@@ -237,11 +236,14 @@ impl UserTable {
 }
 
 fn last_admin(name: &Name) -> CommandResponse {
-    CommandResponse::Refused(format!("{name} is the only admin: make another one first"))
+    CommandResponse::Refused(format!("user {name} is the only admin; create another admin first"))
 }
 
 fn last_token(name: &Name) -> CommandResponse {
-    let why = format!("without the tokens of {name} no admin could enter: make another one first");
+    let why = format!(
+        "no admin could authenticate without the tokens of user {name}; create another admin \
+         token first"
+    );
     CommandResponse::Refused(why)
 }
 

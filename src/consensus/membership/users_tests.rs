@@ -94,7 +94,11 @@ fn an_admin_can_always_enter() {
     assert!(matches!(users.change(put("alice", UserRole::User)), CommandResponse::Refused(_)));
     users.change(give(FIRST_ADMIN, token("one", 0)));
     let revoke = |token: String| UserCommand::RemoveToken { name: FIRST_ADMIN.into(), token };
-    assert_eq!(users.change(revoke(String::new())), CommandResponse::Done, "nobody needs one yet");
+    assert_eq!(
+        users.change(revoke(String::new())),
+        CommandResponse::Done,
+        "tokens are not required yet"
+    );
     users.change(give(FIRST_ADMIN, token("one", 0)));
     assert_eq!(users.change(put("alice", UserRole::User)), CommandResponse::Done);
     users.change(give(FIRST_ADMIN, token("two", 0)));

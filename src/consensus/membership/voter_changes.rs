@@ -1,5 +1,5 @@
-//! The leader's side of changing who votes: it watches the nodes, takes the next step from
-//! [`voters`](super::voters), and proposes it. Pure.
+//! Reconciles the Raft configuration on the leader: tracks the health of the nodes, gets the next
+//! step from [`voters`](super::voters), and proposes it. It performs no I/O.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -10,30 +10,31 @@ use crate::consensus::raft::log::RaftDisk;
 use crate::consensus::raft::node::RaftNode;
 use crate::id::NodeId;
 
-/// What the leader remembers: which nodes are down, and which it asked to lead. Empty on every
-/// other member.
+/// The leader's state for changing the voters. It is empty on all other nodes.
 #[derive(Debug)]
 pub struct VoterPlanner {
     me: NodeId,
     patience: Duration,
+    /// When each node without a session was first seen to be down.
     down: BTreeMap<NodeId, Instant>,
+    /// The number of leadership transfers attempted to each node.
     asked: BTreeMap<NodeId, u32>,
     waits: Option<String>,
 }
 
 impl VoterPlanner {
-    /// A voter that is down for `patience` is replaced.
+    /// A voter that has been down for `replace_after` is replaced.
     pub fn new(me: NodeId, patience: Duration) -> Self {
         Self { me, patience, down: BTreeMap::new(), asked: BTreeMap::new(), waits: None }
     }
 
-    /// Why a change of the voters that is due cannot be made now.
+    /// Why a pending change of the voters cannot be made yet.
     pub fn waits(&self) -> Option<&str> {
         self.waits.as_deref()
     }
 
-    /// Takes one step, if one is due; called at each tick. `leads` is false on members that do not
-    /// lead or have applied no entry of their own term. A leader that stops hands over.
+    /// Takes the next step, if there is one. `is_leader` is true only for a leader that has applied
+    /// an entry of its own term. A leader that is stopping transfers its leadership.
     pub fn tick<D: RaftDisk>(
         &mut self,
         raft: &mut RaftNode<D>,
@@ -51,7 +52,7 @@ impl VoterPlanner {
             return;
         }
         if raft.machine().conf().joint() {
-            // The leader that began this change is gone, so this one completes it.
+            // An earlier leader entered the joint configuration, so this one has to leave it.
             raft.end_change();
             return;
         }
@@ -67,17 +68,17 @@ impl VoterPlanner {
             _ => None,
         };
         if waits.is_some() && waits != self.waits {
-            tracing::warn!(why = waits.as_deref(), "the voters are not changed now");
+            tracing::warn!(why = waits.as_deref(), "cannot change the voters yet");
         }
         self.waits = waits;
         match plan {
             VoterPlan::Rest | VoterPlan::Wait(_) => {}
             VoterPlan::Change(changes) => {
                 let taken = raft.change_voters(&changes);
-                tracing::info!(?changes, taken, "proposing a change of the group");
+                tracing::info!(?changes, taken, "proposing a Raft configuration change");
             }
             VoterPlan::HandOver(to) => {
-                tracing::info!(%to, "handing the lead over");
+                tracing::info!(%to, "transferring leadership");
                 *self.asked.entry(to).or_default() += 1;
                 raft.hand_over(to);
             }

@@ -1,10 +1,12 @@
-//! Decides who should vote: the next change of the group, from what the leader knows. Pure.
+//! Pure functions that choose the voters and plan the next configuration change.
 //!
-//! One or two nodes have one voter, three or four have three, more have five. The number is odd: an
-//! even one survives no more failures and needs one more node. Nodes that drain or were removed are
-//! not counted. A voter that drains, was removed or is down for long is replaced by a healthy node.
-//! The plan never leads to a group that cannot work, keeps the group as large as it should be while
-//! there is a choice, and changes nothing without need.
+//! A cluster of one or two nodes has one voter, one of three or four has three, and a larger one
+//! has five. The number is odd, because an additional voter would enlarge the quorum without
+//! tolerating another failure. Draining and removed nodes are not counted. A voter that is
+//! draining, removed or down for too long is replaced by a healthy node.
+//!
+//! A plan never leads to a configuration without a live majority, keeps the target number of voters
+//! where it can, and makes no unnecessary changes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,23 +15,21 @@ use super::members::MemberTable;
 use crate::consensus::raft::group_config::GroupConfig;
 use crate::id::NodeId;
 
-/// Most voters.
 pub const MAX_VOTERS: usize = 5;
 
-/// What the leader knows of a node.
+/// The leader's view of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct NodeStanding {
-    /// Whether it belongs to the cluster.
     pub member: bool,
-    /// Whether it is to take nothing new.
+    /// Whether an admin is draining it.
     pub draining: bool,
     /// Whether it has a live session.
     pub live: bool,
-    /// Whether it has (nearly) all that was committed.
+    /// Whether it has all or nearly all committed entries.
     pub caught_up: bool,
-    /// For how long it has no session.
+    /// How long it has been without a session.
     pub down: Duration,
-    /// How often it was asked to lead, and did not.
+    /// The number of unsuccessful attempts to transfer leadership to it.
     pub asked: u32,
 }
 
@@ -43,11 +43,11 @@ impl NodeStanding {
     }
 }
 
-/// What is known of all members, and of all that are in the group.
+/// The health of all members, and of all nodes in the Raft configuration.
 pub type NodeStandings = BTreeMap<NodeId, NodeStanding>;
 
-/// What the replicated state says of the nodes; `live` says which have a session. Those are assumed
-/// to be caught up: only the leader knows better.
+/// Derives the health of the nodes from the replicated state. `live` tells which have a session.
+/// They are assumed to have caught up, because only the leader tracks their progress.
 pub fn standings(
     conf: &GroupConfig,
     members: &MemberTable,
@@ -58,7 +58,7 @@ pub fn standings(
         let live = live(id);
         let member = members.get(id);
         NodeStanding {
-            // Until the cluster is founded, its founders are the members.
+            // Before the bootstrap, the nodes in the initial configuration are the members.
             member: member.is_some() || !members.founded(),
             draining: member.is_some_and(|member| member.draining),
             live,
@@ -70,31 +70,27 @@ pub fn standings(
     known.map(|id| (id, standing(id))).collect()
 }
 
-/// One change of one node.
+/// The new role of a node in the Raft configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum VoterChange {
-    /// It votes.
     Voter(NodeId),
-    /// It follows.
     Learner(NodeId),
-    /// It leaves the group.
     Remove(NodeId),
 }
 
 /// What the leader does next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum VoterPlan {
-    /// Nothing has to change.
     Rest,
-    /// A change is due but cannot be made now; the text says why.
+    /// A change is needed but cannot be made yet, for this reason.
     Wait(String),
-    /// Make these changes, all at once.
+    /// Makes these changes atomically.
     Change(Vec<VoterChange>),
-    /// Let this node lead.
+    /// Transfers leadership to this node.
     HandOver(NodeId),
 }
 
-/// How many should vote among so many nodes.
+/// The number of voters for a cluster of this size.
 pub fn wanted(nodes: usize) -> usize {
     match nodes {
         0 => 0,
@@ -104,7 +100,8 @@ pub fn wanted(nodes: usize) -> usize {
     }
 }
 
-/// The next step of the leader `me`. A voter is replaced when it was down for `patience`.
+/// Plans the next step of the leader `me`. A voter that has been down for `replace_after` is
+/// replaced.
 pub fn next(
     me: NodeId,
     conf: &GroupConfig,
@@ -116,6 +113,7 @@ pub fn next(
         return VoterPlan::Change(vec![VoterChange::Learner(*id)]);
     }
     let voters = desired(me, conf, nodes, patience);
+    debug_assert!(voters.len() <= MAX_VOTERS, "planned too many voters: {voters:?}");
     if voters.is_empty() || same(&voters, conf.voters()) {
         return match conf.learners().iter().find(|id| !at(nodes, **id).member) {
             Some(gone) => VoterPlan::Change(vec![VoterChange::Remove(*gone)]),
@@ -131,22 +129,21 @@ pub fn next(
     VoterPlan::Change(changes(conf, nodes, &voters))
 }
 
-/// Whether a node can be removed now; the error says why not. Live nodes are assumed to be caught
-/// up.
+/// Checks that a live majority exists both before and after a node's removal. Live nodes are
+/// assumed to have caught up.
 pub fn removable(node: NodeId, conf: &GroupConfig, nodes: &NodeStandings) -> Result<(), String> {
     if !conf.votes(node) {
         return Ok(());
     }
-    works(conf.voters(), nodes).map_err(|why| format!("{node} cannot be removed now: {why}"))?;
+    works(conf.voters(), nodes).map_err(|why| format!("cannot remove node {node} now: {why}"))?;
     let mut after = nodes.clone();
     after.insert(node, NodeStanding { member: false, ..at(nodes, node) });
     let voters = desired(node, conf, &after, Duration::MAX);
-    works(&voters, &after).map_err(|why| format!("{node} cannot be removed now: {why}"))
+    works(&voters, &after).map_err(|why| format!("cannot remove node {node} now: {why}"))
 }
 
-/// The voter to which a leader hands over that stops or is to vote no more: one that stays and is
-/// caught up. A voter that was asked before comes last, since it may be dead without anybody
-/// knowing.
+/// Chooses a healthy voter to take over from a leader that is stopping or being demoted. Voters to
+/// which a transfer has already failed come last, because they may have crashed unnoticed.
 pub fn successor(me: NodeId, conf: &GroupConfig, nodes: &NodeStandings) -> Option<NodeId> {
     let others = conf.voters().iter().copied().filter(|id| *id != me && at(nodes, *id).well());
     others.min_by_key(|id| (at(nodes, *id).asked, *id))
@@ -160,8 +157,8 @@ fn same(a: &[NodeId], b: &[NodeId]) -> bool {
     a.len() == b.len() && a.iter().all(|id| b.contains(id))
 }
 
-/// Who should vote: first the healthy voters, then nodes that could replace others, then voters
-/// that leave or are down for long and have no replacement.
+/// Chooses the voters, in this order of preference: current voters that stay, healthy learners,
+/// voters that have been down for too long, and voters that are leaving.
 fn desired(
     me: NodeId,
     conf: &GroupConfig,
@@ -181,7 +178,7 @@ fn desired(
     let leaving = leaving(me, conf, nodes, patience, coming);
     let voters = old.into_iter().chain(spare).chain(lost).chain(leaving);
     let mut voters: Vec<NodeId> = voters.take(wanted).collect();
-    // The group grows by two voters at once, or waits.
+    // Voters are added in pairs, so that their number stays odd.
     if voters.len() > conf.voters().len() && voters.len().is_multiple_of(2) {
         let new = |id: &NodeId| !conf.voters().contains(id);
         if let Some(last) = voters.iter().rposition(new) {
@@ -192,9 +189,9 @@ fn desired(
     voters
 }
 
-/// Voters that leave but keep their vote for now, since nobody can replace them: those that drain
-/// and still run, and those that were removed while a replacement is `coming`. Without them the
-/// group would survive one failure less, and one may have happened that is not known yet.
+/// The leaving voters that may keep their vote until they can be replaced: draining ones that are
+/// still running, and removed ones while a replacement is catching up. Without them the group would
+/// tolerate one failure fewer, and a failure may already have happened unnoticed.
 fn leaving(
     me: NodeId,
     conf: &GroupConfig,
@@ -211,7 +208,7 @@ fn leaving(
     leaving
 }
 
-/// Whether a group of these voters could agree on anything.
+/// Checks that a majority of these voters is live.
 fn works(voters: &[NodeId], nodes: &NodeStandings) -> Result<(), String> {
     if GroupConfig::new(voters.to_vec(), Vec::new()).quorum(|id| at(nodes, id).live) {
         return Ok(());
@@ -219,16 +216,16 @@ fn works(voters: &[NodeId], nodes: &NodeStandings) -> Result<(), String> {
     let down = voters.iter().filter(|id| !at(nodes, **id).live).map(NodeId::to_string);
     let down: Vec<String> = down.collect();
     Err(format!(
-        "too few of the voters would be left: {} of {} are down ({}); start them, or remove them \
-         first",
+        "the voters would have no live majority: {} of {} down ({}); start or remove those \
+         nodes first",
         down.len(),
         voters.len(),
         down.join(", ")
     ))
 }
 
-/// The leader is to vote no more. Another voter leads first; if none can, another node becomes a
-/// voter beside it.
+/// Plans the demotion of the leader. It first transfers leadership to another voter. If no voter
+/// can take over, a learner is promoted first.
 fn yield_to(me: NodeId, conf: &GroupConfig, nodes: &NodeStandings, voters: &[NodeId]) -> VoterPlan {
     if let Some(successor) = successor(me, conf, nodes) {
         return VoterPlan::HandOver(successor);
@@ -240,7 +237,9 @@ fn yield_to(me: NodeId, conf: &GroupConfig, nodes: &NodeStandings, voters: &[Nod
         .filter(|change| matches!(change, VoterChange::Voter(_)))
         .collect();
     if changes.is_empty() {
-        return VoterPlan::Wait(format!("no voter has caught up to lead instead of {me}"));
+        return VoterPlan::Wait(format!(
+            "no voter has caught up enough to take over leadership from node {me}"
+        ));
     }
     VoterPlan::Change(changes)
 }

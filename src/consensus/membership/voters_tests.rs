@@ -123,7 +123,7 @@ fn nothing_is_changed_into_a_group_that_cannot_work() {
     let mut nodes = all_well(3);
     down(&mut nodes, 3, 100);
     set(&mut nodes, 2, |node| node.member = false);
-    // Two are left, of which one is to vote: the leader.
+    // Two nodes remain, so only the leader votes.
     let alone = vec![VoterChange::Remove(NodeId(2)), VoterChange::Learner(NodeId(3))];
     assert_eq!(plan(1, &group, &nodes), VoterPlan::Change(alone));
     let group = conf(&[1, 2, 3, 4, 5], &[]);
@@ -133,13 +133,12 @@ fn nothing_is_changed_into_a_group_that_cannot_work() {
     assert!(removable(NodeId(4), &group, &nodes).is_ok());
     down(&mut nodes, 3, 1);
     let why = removable(NodeId(4), &group, &nodes).unwrap_err();
-    assert!(why.contains("n4 cannot be removed now") && why.contains("n3, n4, n5"), "{why}");
+    assert!(why.contains("cannot remove node n4 now") && why.contains("n3, n4, n5"), "{why}");
     assert!(removable(NodeId(6), &group, &nodes).is_ok(), "it does not vote");
 }
 
-/// From any group, whoever is up and whoever is a member: each change keeps a majority of live
-/// voters, adds only nodes that are well, never the leader's own end, and it comes to rest with
-/// the right number.
+/// From any configuration and any health of the nodes, each change keeps a live majority, promotes
+/// only healthy nodes and keeps the leader as a voter, and the changes converge.
 #[test]
 fn every_path_ends_at_rest() {
     use rand::rngs::StdRng;
@@ -180,7 +179,7 @@ fn every_path_ends_at_rest() {
                 false
             }
         });
-        assert!(rested, "seed {seed} goes on and on: {group:?} {nodes:?}");
+        assert!(rested, "seed {seed} does not converge: {group:?} {nodes:?}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! What the handle says of shards.
+//! The methods of [`Consensus`] for shards.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -13,34 +13,34 @@ use crate::wire::consensus::{ConsensusCommand, SessionId};
 use crate::wire::shards::{ShardCommand, ShardEntry, ShardId};
 
 impl Consensus {
-    /// Who holds a shard, as far as this node has heard; `None` before the shards are founded.
+    /// A shard's entry in this node's replica of the table, or `None` before the shard is created.
     pub fn shard(&self, id: ShardId) -> Option<Arc<ShardEntry>> {
         self.inner.shared.shard(id)
     }
 
-    /// Whether this node may answer as the owner of a shard in this epoch: its session is live, and
-    /// what it had heard by then names it. A session that was opened again says nothing about a
-    /// shard that the node owned under the one before.
+    /// Whether this node may serve a shard as its primary in this epoch: its session is live, and
+    /// the table names it. Both are needed, because the node may have lost the shard between two
+    /// sessions.
     pub fn owns(&self, id: ShardId, epoch: u64) -> bool {
-        // In this order: a session is live only after all that came before it is published.
+        // The order matters: a session becomes live only after all earlier entries are published.
         self.session_is_live()
             && self
                 .shard(id)
                 .is_some_and(|shard| shard.owner == self.inner.me && shard.epoch == epoch)
     }
 
-    /// All shards, as far as this node has heard.
+    /// This node's replica of the shard table.
     pub fn shards(&self) -> Arc<ShardTable> {
         self.inner.shared.shards().borrow().clone()
     }
 
-    /// All shards, as they change. [`ShardTable::changed_since`] tells which.
+    /// Watches the shard table. [`ShardTable::changed_since`] tells which shards have changed.
     pub fn watch_shards(&self) -> watch::Receiver<Arc<ShardTable>> {
         self.inner.shared.shards()
     }
 
-    /// Changes shards; see [`Consensus::propose`]. Refused, with the first reason, when any of the
-    /// changes was; the others are made.
+    /// Proposes shard changes; see [`Consensus::propose`]. If any change is rejected, the response
+    /// has the first reason, but the other changes still take effect.
     pub async fn change_shards(
         &self,
         command: ShardCommand,
@@ -49,17 +49,18 @@ impl Consensus {
         self.propose(ConsensusCommand::Shards(Box::new(command)), deadline).await
     }
 
-    /// This node's own session, as far as it has heard; it may have lapsed.
+    /// This node's session according to its replica of the state. Its lease may have expired.
     pub fn own_session(&self) -> Option<SessionId> {
         self.inner.shared.sessions().get(&self.inner.me).map(|session| session.id)
     }
 
-    /// The log index that this node has applied. Cheap: on the way of every operation under a lock.
+    /// The log index that this node has applied. It is cheap to read, because every operation under
+    /// a lock needs it.
     pub fn applied_index(&self) -> u64 {
         self.inner.shared.applied_index()
     }
 
-    /// Waits until this node has applied a log index; false if it has not in time.
+    /// Waits until this node has applied a log index. Returns false if the deadline passes first.
     pub async fn wait_applied(&self, index: u64, deadline: Instant) -> bool {
         let mut applied = self.applied();
         let wait = applied.wait_for(|now| *now >= index);

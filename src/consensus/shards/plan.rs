@@ -1,11 +1,11 @@
-//! Decides which node should own which shard, and the next changes to get there. Pure.
+//! Pure functions that place shards on nodes and plan the changes that lead to that placement.
 //!
-//! A copy stays on its node unless the node leaves or has more than its share. Free copies are
-//! placed by rendezvous hashing. So a new node takes only its share from the others, and the copies
-//! of a node that leaves are spread over the others.
+//! A replica stays on its node unless the node leaves or has more than its fair share. Unplaced
+//! replicas are assigned by rendezvous hashing. A new node therefore takes only its share from the
+//! others, and the replicas of a leaving node are spread over the rest.
 //!
-//! A node that is down keeps its replicas for a while, since it is probably restarting. A shard that
-//! is below its write quorum does not wait for it: see [`restore_quorum`].
+//! A node that is down keeps its replicas for a while, since it is probably restarting. A shard
+//! that is below its write quorum does not wait for it: see [`restore_quorum`].
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -17,22 +17,21 @@ use crate::wire::shards::{
     COPIES, SHARDS, ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep,
 };
 
-/// What the leader knows of a member.
+/// The leader's view of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct MemberHealth {
     /// Whether it has a live session.
     pub live: bool,
-    /// Whether it is to take nothing new.
+    /// Whether an admin is draining it.
     pub draining: bool,
-    /// For how long it has no session.
+    /// How long it has been without a session.
     pub down: Duration,
 }
 
-/// All members.
 pub type ShardNodes = BTreeMap<NodeId, MemberHealth>;
 
-/// The changes to make now; `None` when all is as it should be. A node that is down for `patience`
-/// gives its copies to others. Shards are founded only when `found` says so.
+/// Plans the next changes, or returns `None` if there are none. The replicas of a node that has
+/// been down for `replace_after` are moved. Missing shards are created only if `can_create` is set.
 pub fn next(
     shards: &ShardTable,
     nodes: &ShardNodes,
@@ -68,7 +67,7 @@ pub fn next(
     (!urgent.is_empty()).then_some(ShardCommand { changes: urgent })
 }
 
-/// What is to be done with one shard, in order: each step is made from what the one before left.
+/// Plans the steps for one shard. Each step applies to the result of the previous one.
 fn steps(shard: &ShardEntry, targets: &[NodeId], nodes: &ShardNodes) -> Vec<ShardStep> {
     let live = |node: &NodeId| nodes.get(node).is_some_and(|node| node.live);
     let mut shard = shard.clone();
@@ -76,7 +75,7 @@ fn steps(shard: &ShardEntry, targets: &[NodeId], nodes: &ShardNodes) -> Vec<Shar
     if !live(&shard.owner) {
         let heirs = shard.targets.iter().filter(|node| shard.in_sync.contains(node));
         let heir = heirs.chain(&shard.in_sync).find(|node| live(node)).copied();
-        // Without a live copy in sync, the shard waits until one of them comes back.
+        // Without a live in-sync replica, the shard is unavailable until one returns.
         if let Some(owner) = heir {
             steps.push(ShardStep::Promote { owner });
             shard.owner = owner;
@@ -98,7 +97,7 @@ fn steps(shard: &ShardEntry, targets: &[NodeId], nodes: &ShardNodes) -> Vec<Shar
     steps
 }
 
-/// Who should have each shard; the first should own it.
+/// Chooses the target nodes of each shard. The first is the preferred primary.
 pub fn aim(
     shards: &ShardTable,
     nodes: &ShardNodes,
@@ -114,6 +113,10 @@ pub fn aim(
         plan.restore_quorums(shards, nodes, &candidates);
     }
     plan.level_owners(&candidates);
+    debug_assert!(
+        plan.targets.values().all(|targets| targets.len() == copies),
+        "a shard was not planned with {copies} replicas"
+    );
     plan.targets
 }
 
@@ -141,14 +144,14 @@ pub fn restore_quorum(
     for spare in preferred.iter().copied().filter(|node| live(*node)) {
         let Some(down) = targets.iter().position(|node| !live(*node)) else { return };
         if !targets.contains(&spare) {
-            // The survivor moves to the front, so that it need not hand the shard over.
+            // The survivor moves to the front, so that it remains the primary.
             targets.remove(down);
             targets.push(spare);
         }
     }
 }
 
-/// The nodes that should have copies, and how many copies there should be of a shard.
+/// The nodes that are eligible for replicas, and the number of replicas per shard.
 fn candidates(nodes: &ShardNodes, patience: Duration) -> (Vec<NodeId>, usize) {
     let pick = |which: &dyn Fn(&MemberHealth) -> bool| -> Vec<NodeId> {
         nodes.iter().filter(|(_, node)| which(node)).map(|(id, _)| *id).collect()
@@ -159,12 +162,12 @@ fn candidates(nodes: &ShardNodes, patience: Duration) -> (Vec<NodeId>, usize) {
     }
     let copies = COPIES.min(stay.len());
     let well = pick(&|node| !node.draining && (node.live || node.down < patience));
-    // With fewer nodes than copies a copy waits for a node that is down: fewer copies would be
-    // fewer failures that an acknowledged write survives.
+    // If too few nodes are healthy, wait for those that are down. Reducing the number of replicas
+    // would reduce the number of failures that an acknowledged write survives.
     if well.len() >= copies && !well.is_empty() { (well, copies) } else { (stay, copies) }
 }
 
-/// How much a shard fits a node.
+/// The rendezvous hash of a shard and a node.
 fn weight(shard: ShardId, node: NodeId) -> u64 {
     rendezvous::weight(&shard.0.to_le_bytes(), node)
 }
@@ -175,7 +178,7 @@ struct ShardPlan {
 }
 
 impl ShardPlan {
-    /// What is kept of the targets that there are.
+    /// Starts from the current targets that are still candidates.
     fn new(shards: &ShardTable, candidates: &[NodeId], copies: usize) -> Self {
         let (mut targets, mut in_sync) = (BTreeMap::new(), BTreeMap::new());
         for id in (0..SHARDS).map(ShardId) {
@@ -197,7 +200,7 @@ impl ShardPlan {
         loads
     }
 
-    /// Finds places for the copies that have none.
+    /// Assigns nodes to the replicas that have none.
     fn fill(&mut self, candidates: &[NodeId], copies: usize) {
         let mut loads = self.loads(candidates);
         let most = share(usize::from(SHARDS) * copies, candidates.len());
@@ -209,7 +212,7 @@ impl ShardPlan {
                     let over = load(node).saturating_sub(most - 1);
                     (std::cmp::Reverse(over), weight(*id, **node))
                 });
-                let Some(best) = best.copied() else { break };
+                let best = *best.expect("there are at least as many candidates as replicas");
                 nodes.push(best);
                 *loads.entry(best).or_default() += 1;
             }
@@ -229,7 +232,7 @@ impl ShardPlan {
         }
     }
 
-    /// Moves copies from nodes that have more than their share to those that have least.
+    /// Moves replicas from nodes that have more than their share to the least loaded nodes.
     fn level_copies(&mut self, candidates: &[NodeId], copies: usize) {
         let most = share(usize::from(SHARDS) * copies, candidates.len());
         loop {
@@ -241,7 +244,7 @@ impl ShardPlan {
                 nodes.contains(&from) && !nodes.contains(&to)
             };
             let in_sync = &self.in_sync;
-            // Copies that are not complete yet are moved first, since they cost least.
+            // Replicas that are not in sync yet are moved first, because less work is lost.
             let cost = |id: ShardId| in_sync.get(&id).is_some_and(|set| set.contains(&from));
             let best = self
                 .targets
@@ -253,8 +256,8 @@ impl ShardPlan {
         }
     }
 
-    /// Changes the order of targets until no node is the first of more than its share. A chain of
-    /// changes is needed when a node shares no shard with one that has room.
+    /// Reorders targets until no node is the preferred primary of more than its share of shards.
+    /// This takes a chain of changes if a node has no shard in common with an underloaded one.
     fn level_owners(&mut self, candidates: &[NodeId]) {
         let most = share(usize::from(SHARDS), candidates.len());
         loop {
@@ -277,8 +280,8 @@ impl ShardPlan {
         }
     }
 
-    /// The shortest chain of shards from a node to one that has room: each goes from its first
-    /// target to another one.
+    /// Finds the shortest chain of changes that moves one primary's worth of load from `from` to a
+    /// node with capacity. Each change makes another of a shard's targets its preferred primary.
     fn chain(
         &self,
         from: NodeId,
@@ -310,7 +313,7 @@ impl ShardPlan {
     }
 }
 
-/// The largest fair share of `much` among `many`.
+/// The fair share of `total` for one of `nodes`, rounded up.
 fn share(much: usize, many: usize) -> usize {
     much.div_ceil(many.max(1)).max(1)
 }

@@ -10,11 +10,11 @@ fn well(all: impl IntoIterator<Item = u64>) -> ShardNodes {
     all.into_iter().map(|id| (NodeId(id), health)).collect()
 }
 
-/// A table, and owners who do what is asked of them at once.
+/// A shard table whose primaries act immediately.
 struct ShardPlanFixture {
     shards: ShardTable,
     members: MemberTable,
-    /// Copies made since the last time it was asked.
+    /// Replicas copied during the last `settle`.
     copied: usize,
     handed: usize,
 }
@@ -41,7 +41,7 @@ impl ShardPlanFixture {
         self.shards.change(change, judge).unwrap();
     }
 
-    /// What owners do: let targets in, and hand over to the first.
+    /// Lets each primary admit a target, or hand over to the preferred primary.
     fn owners_act(&mut self, nodes: &ShardNodes) {
         let all: Vec<_> = self.shards.iter().map(|(id, s)| (id, ShardEntry::clone(s))).collect();
         for (id, shard) in all {
@@ -67,7 +67,7 @@ impl ShardPlanFixture {
         }
     }
 
-    /// Lets all come to rest; returns how many copies were made and how many shards handed over.
+    /// Runs until nothing changes, and returns the numbers of replicas copied and of handovers.
     fn settle(&mut self, nodes: &ShardNodes) -> (usize, usize) {
         (self.copied, self.handed) = (0, 0);
         for _ in 0..50 {
@@ -83,10 +83,10 @@ impl ShardPlanFixture {
                 return (self.copied, self.handed);
             }
         }
-        panic!("it never comes to rest");
+        panic!("the plan does not converge");
     }
 
-    /// Most and fewest of something per node.
+    /// The minimum and maximum number of shards per node, counting the nodes that `of` selects.
     fn spread<'a>(
         &'a self,
         nodes: &ShardNodes,
@@ -123,8 +123,7 @@ fn shards_are_founded_once_it_is_time_on_the_nodes_that_live() {
     }
 }
 
-/// What moves is what must: a node that comes takes its share, and what a node leaves behind is
-/// all that is copied.
+/// Only the necessary replicas move: the share of a new node, or those of a leaving node.
 #[test]
 fn from_one_node_to_seven_and_back_to_three_the_load_is_even_and_little_moves() {
     let mut world = ShardPlanFixture::new();
@@ -143,7 +142,7 @@ fn from_one_node_to_seven_and_back_to_three_the_load_is_even_and_little_moves() 
         assert!(most <= owns && few + 6 >= owns, "{count} nodes own {few} to {most} of {owns}");
         assert!(copied <= share, "{copied} copies for node {count}, whose share is {share}");
         assert!(handed <= 2 * owns, "{handed} of {owns} were handed over for node {count}");
-        assert_eq!(next(&world.shards, &nodes, PATIENCE, true), None, "it rests");
+        assert_eq!(next(&world.shards, &nodes, PATIENCE, true), None, "the plan has converged");
     }
     for count in (3..=6).rev() {
         let mut nodes = well(1..=count);

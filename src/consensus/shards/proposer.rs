@@ -1,7 +1,6 @@
-//! The leader keeps the shards where they should be: it watches the nodes, asks
-//! [`plan`](crate::consensus::shards::plan) what is next, and proposes it. It proposes one batch at
-//! a time, and the next when that is applied; it plans when sessions, members or shards have
-//! changed, and at each tick.
+//! Reconciles the shard table on the leader: tracks the health of the nodes, gets the next changes
+//! from [`plan`](crate::consensus::shards::plan), and proposes them. Only one batch is in flight at
+//! a time. Planning runs at each tick, and whenever sessions, members or shards change.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -13,12 +12,13 @@ use crate::id::NodeId;
 use crate::wire::consensus::RequestId;
 use crate::wire::shards::ShardCommand;
 
-/// How long a new leader waits for sessions of all members before it founds shards without some.
+/// How long a new leader waits for all members to have sessions before it creates the shards on
+/// those that do.
 const FOUND_WITHOUT: Duration = Duration::from_secs(2);
-/// A batch that is not applied by then counts as lost.
+/// A batch that has not been applied after this long is considered lost.
 const LOST_AFTER: Duration = Duration::from_secs(1);
 
-/// The leader's memory of what it proposed; empty on every other member.
+/// The leader's state for changing shards. It is empty on all other nodes.
 #[derive(Debug)]
 pub struct ShardProposer {
     patience: Duration,
@@ -29,12 +29,12 @@ pub struct ShardProposer {
 }
 
 impl ShardProposer {
-    /// A node that is down for `patience` gives its copies to others.
+    /// The replicas of a node that has been down for `replace_after` are moved to other nodes.
     pub fn new(patience: Duration) -> Self {
         Self { patience, down: BTreeMap::new(), leads_since: None, flying: None, due: false }
     }
 
-    /// Somebody else leads, or this member does for the first time.
+    /// Resets the state when this node gains or loses leadership.
     pub fn leads(&mut self, leads: bool, now: Instant) {
         self.down.clear();
         self.flying = None;
@@ -42,12 +42,10 @@ impl ShardProposer {
         self.due = leads;
     }
 
-    /// Time has passed.
     pub fn tick(&mut self) {
         self.due = true;
     }
 
-    /// An entry was applied.
     pub fn applied(&mut self, id: RequestId, changes: &[MachineChange]) {
         self.flying.take_if(|(flying, _)| *flying == id);
         self.due |= changes.iter().any(|change| {
@@ -61,7 +59,7 @@ impl ShardProposer {
         });
     }
 
-    /// What to propose now.
+    /// Returns the batch to propose now, if there is one.
     pub fn next(&mut self, machine: &StateMachine, now: Instant) -> Option<ShardCommand> {
         let since = self.leads_since?;
         let late =
@@ -79,7 +77,7 @@ impl ShardProposer {
         plan::next(machine.shards(), &nodes, self.patience, found)
     }
 
-    /// A batch was proposed under this name.
+    /// Records that a batch was proposed with this id.
     pub fn proposed(&mut self, id: RequestId, now: Instant) {
         self.flying = Some((id, now));
     }

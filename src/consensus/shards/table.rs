@@ -1,47 +1,43 @@
-//! The part of the state that says which node owns which shard, and which hold copies. Pure and
-//! deterministic.
+//! The replicated table of shards, with their primaries and replicas. It is pure and deterministic.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::consensus::membership::members::MemberTable;
 use crate::id::NodeId;
+use crate::plural::counted;
 use crate::wire::MalformedMessage;
 use crate::wire::shards::{
     COPIES, SHARDS, ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep,
 };
 
-/// All shards. A shard has no owner before it is founded.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ShardTable {
-    /// One place per shard; empty before the first is founded.
+    /// Indexed by shard id. It is empty until the first shard is created.
     table: Vec<Option<Arc<ShardEntry>>>,
 }
 
-/// What decides whether a change is allowed.
+/// The context in which a change is validated.
 #[derive(Clone, Copy)]
 pub struct ShardJudge<'a> {
-    /// Who belongs to the cluster.
     pub members: &'a MemberTable,
     /// Whether a node has a live session.
     pub live: &'a dyn Fn(NodeId) -> bool,
-    /// Who proposes.
     pub proposer: NodeId,
 }
 
 impl ShardTable {
-    /// A shard, if it was founded.
     pub fn get(&self, id: ShardId) -> Option<&Arc<ShardEntry>> {
         self.table.get(usize::from(id.0))?.as_ref()
     }
 
-    /// All that were founded, in order.
+    /// The shards that have been created, in order.
     pub fn iter(&self) -> impl Iterator<Item = (ShardId, &Arc<ShardEntry>)> {
         let numbered = (0..SHARDS).zip(&self.table);
         numbered.filter_map(|(id, shard)| Some((ShardId(id), shard.as_ref()?)))
     }
 
-    /// Whether none was founded yet.
+    /// Whether no shard has been created yet.
     pub fn is_empty(&self) -> bool {
         self.table.iter().all(Option::is_none)
     }
@@ -52,20 +48,18 @@ impl ShardTable {
         (0..SHARDS).map(ShardId).filter(differs).collect()
     }
 
-    /// What a snapshot holds of it.
     pub(in crate::consensus) fn image(&self) -> Vec<(ShardId, ShardEntry)> {
         self.iter().map(|(id, shard)| (id, ShardEntry::clone(shard))).collect()
     }
 
-    /// The table of which a snapshot holds this.
     pub(in crate::consensus) fn restore(
         image: Vec<(ShardId, ShardEntry)>,
     ) -> Result<Self, MalformedMessage> {
         let mut shards = Self::default();
         for (id, shard) in image {
             if id.0 >= SHARDS || !shard.in_sync.contains(&shard.owner) {
-                let why = format!("{id} is none, or its owner is not in sync");
-                return Err(MalformedMessage { what: "snapshot of the state", why });
+                let why = format!("{id} is out of range, or its primary is not in sync");
+                return Err(MalformedMessage { what: "state snapshot", why });
             }
             shards.put(id, shard);
         }
@@ -73,17 +67,15 @@ impl ShardTable {
     }
 
     fn put(&mut self, id: ShardId, shard: ShardEntry) {
+        debug_assert!(shard.in_sync.contains(&shard.owner), "the primary of {id} is not in sync");
         self.table.resize(usize::from(SHARDS), None);
-        if let Some(place) = self.table.get_mut(usize::from(id.0)) {
-            *place = Some(Arc::new(shard));
-        }
+        self.table[usize::from(id.0)] = Some(Arc::new(shard));
     }
 
-    /// Makes those changes of a command that are allowed, and returns why the first other one is
-    /// not.
+    /// Applies the valid changes of a command. The error is that of the first invalid one.
     pub fn apply(&mut self, command: &ShardCommand, judge: ShardJudge<'_>) -> Result<(), String> {
         if command.changes.len() > usize::from(SHARDS) {
-            return Err(format!("at most {SHARDS} shards are changed at once"));
+            return Err(format!("a command can change at most {SHARDS} shards"));
         }
         let mut refused = Ok(());
         for change in &command.changes {
@@ -93,11 +85,11 @@ impl ShardTable {
         refused
     }
 
-    /// Makes one change, or says why not.
+    /// Validates and applies one change.
     pub fn change(&mut self, change: &ShardChange, judge: ShardJudge<'_>) -> Result<(), String> {
         let id = change.shard;
         if id.0 >= SHARDS {
-            return Err(format!("there is no {id}"));
+            return Err(format!("{id} does not exist"));
         }
         let now = self.get(id).cloned();
         let revision = now.as_ref().map_or(0, |shard| shard.revision);
@@ -106,8 +98,10 @@ impl ShardTable {
         }
         let after = match (now, &change.step) {
             (None, ShardStep::Found { targets }) => found(targets, judge)?,
-            (None, _) => return Err(format!("{id} is nobody's yet")),
-            (Some(_), ShardStep::Found { .. }) => return Err(format!("{id} was founded before")),
+            (None, _) => return Err(format!("{id} has not been created yet")),
+            (Some(_), ShardStep::Found { .. }) => {
+                return Err(format!("{id} has already been created"));
+            }
             (Some(shard), step) => {
                 let mut shard = ShardEntry::clone(&shard);
                 step_of(&mut shard, step, judge).map_err(|why| format!("{id}: {why}"))?;
@@ -119,25 +113,26 @@ impl ShardTable {
         Ok(())
     }
 
-    /// The shards of which a node has the only copy in sync.
+    /// The shards whose only in-sync replica is on this node.
     pub fn only_at(&self, node: NodeId) -> Vec<ShardId> {
         self.iter().filter(|(_, shard)| shard.in_sync == [node]).map(|(id, _)| id).collect()
     }
 
-    /// Why a member may not be removed for what only it has, if so. A node without a session may:
-    /// one that is down for ever would block its removal.
+    /// Checks that removing a member loses no data. A node without a session can always be removed,
+    /// since a node that has failed permanently could otherwise never be.
     pub fn allow_removal(&self, node: NodeId, judge: ShardJudge<'_>) -> Result<(), String> {
         let only = self.only_at(node).len();
         if only == 0 || judge.members.all().len() < 2 || !(judge.live)(node) {
             return Ok(());
         }
         Err(format!(
-            "{node} has the only copy in sync of {only} shards of the state: drain it, and wait \
-             until others have them"
+            "node {node} has the only in-sync replica of {}; drain it and wait until the data has \
+             been copied to other nodes",
+            counted(only, "state shard")
         ))
     }
 
-    /// Of how many shards a node has a copy in sync.
+    /// The number of shards that have an in-sync replica on this node.
     pub fn kept_by(&self, node: NodeId) -> usize {
         self.iter().filter(|(_, shard)| shard.in_sync.contains(&node)).count()
     }
@@ -150,9 +145,9 @@ impl ShardTable {
         gone.into_iter().for_each(|node| self.remove(node, judge));
     }
 
-    /// A node is not a member any more: it has no shard and no copy from now on. What it owned goes
-    /// to a member in sync, one with a live session if there is one; a shard of which it had the
-    /// only copy is lost, and another member begins an empty one.
+    /// Removes a former member from all shards. Where it was the primary, an in-sync replica is
+    /// promoted, preferably a live one. Where it had the only in-sync replica, the data is lost,
+    /// and another member starts with an empty shard.
     pub fn remove(&mut self, node: NodeId, judge: ShardJudge<'_>) {
         let touched = |(_, shard): &(ShardId, &Arc<ShardEntry>)| {
             shard.in_sync.contains(&node) || shard.targets.contains(&node)
@@ -190,7 +185,7 @@ impl ShardTable {
 
 fn found(targets: &[NodeId], judge: ShardJudge<'_>) -> Result<ShardEntry, String> {
     check_targets(targets, judge)?;
-    let owner = *targets.first().ok_or("it has no targets")?;
+    let owner = *targets.first().ok_or("the shard has no targets")?;
     let (in_sync, targets) = (targets.to_vec(), targets.to_vec());
     Ok(ShardEntry { epoch: 1, revision: 1, owner, in_sync, targets })
 }
@@ -198,54 +193,57 @@ fn found(targets: &[NodeId], judge: ShardJudge<'_>) -> Result<ShardEntry, String
 fn step_of(shard: &mut ShardEntry, step: &ShardStep, judge: ShardJudge<'_>) -> Result<(), String> {
     let by_owner = judge.proposer == shard.owner;
     match step {
-        ShardStep::Found { .. } => return Err("it was founded before".into()),
+        ShardStep::Found { .. } => return Err("the shard has already been created".into()),
         ShardStep::Aim { targets } => {
             check_targets(targets, judge)?;
             shard.targets.clone_from(targets);
         }
         ShardStep::Promote { owner } => {
             if *owner == shard.owner {
-                return Err(format!("{owner} owns it already"));
+                return Err(format!("node {owner} is already the primary"));
             }
             if !shard.in_sync.contains(owner) {
-                return Err(format!("{owner} is not in sync"));
+                return Err(format!("node {owner} is not in sync"));
             }
             if !by_owner && (judge.live)(shard.owner) {
-                return Err(format!("the session of {}, which owns it, is live", shard.owner));
+                return Err(format!("the session of the primary, node {}, is live", shard.owner));
             }
             if !(judge.live)(*owner) {
-                return Err(format!("{owner} has no live session"));
+                return Err(format!("node {owner} has no live session"));
             }
             shard.owner = *owner;
             shard.epoch += 1;
         }
         ShardStep::Admit { node } => {
             if !by_owner {
-                return Err(format!("only its owner, {}, lets copies in", shard.owner));
+                return Err(format!("only the primary, node {}, can admit replicas", shard.owner));
             }
             if !shard.targets.contains(node) {
-                return Err(format!("{node} should have no copy"));
+                return Err(format!("node {node} is not a target"));
             }
             if shard.in_sync.contains(node) {
-                return Err(format!("{node} is in sync already"));
+                return Err(format!("node {node} is already in sync"));
             }
             if !(judge.live)(*node) {
-                return Err(format!("{node} has no live session"));
+                return Err(format!("node {node} has no live session"));
             }
             shard.in_sync.push(*node);
         }
         ShardStep::Drop { node } => {
             if *node == shard.owner {
-                return Err(format!("{node} owns it"));
+                return Err(format!("node {node} is the primary"));
             }
             if !shard.in_sync.contains(node) {
-                return Err(format!("{node} is not in sync"));
+                return Err(format!("node {node} is not in sync"));
             }
             if !by_owner && (judge.live)(*node) && shard.targets.contains(node) {
-                return Err(format!("{node} lives, and should have a copy"));
+                return Err(format!(
+                    "node {node} is a live target, so only the primary can drop it"
+                ));
             }
             if shard.in_sync.len() <= shard.quorum() {
-                return Err(format!("without {node} fewer than {} are left", shard.quorum()));
+                let quorum = shard.quorum();
+                return Err(format!("dropping node {node} would break the quorum of {quorum}"));
             }
             shard.in_sync.retain(|member| member != node);
         }
@@ -255,14 +253,14 @@ fn step_of(shard: &mut ShardEntry, step: &ShardStep, judge: ShardJudge<'_>) -> R
 
 fn check_targets(targets: &[NodeId], judge: ShardJudge<'_>) -> Result<(), String> {
     if targets.is_empty() || targets.len() > COPIES {
-        return Err(format!("a shard has 1 to {COPIES} copies"));
+        return Err(format!("a shard must have 1 to {COPIES} replicas"));
     }
     for (at, node) in targets.iter().enumerate() {
         if judge.members.get(*node).is_none() {
-            return Err(format!("{node} is no member"));
+            return Err(format!("node {node} is not a member"));
         }
         if targets.iter().take(at).any(|other| other == node) {
-            return Err(format!("{node} is named twice"));
+            return Err(format!("node {node} is listed twice"));
         }
     }
     Ok(())

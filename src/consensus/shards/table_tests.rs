@@ -114,9 +114,9 @@ fn another_owns_it_only_by_the_owners_word_or_after_its_session() {
 fn only_the_owner_lets_a_target_into_the_set() {
     let mut cluster = ShardsFixture::founded();
     let admit = |id| ShardStep::Admit { node: n(id) };
-    assert!(cluster.does(1, admit(4)).unwrap_err().contains("no copy"));
+    assert!(cluster.does(1, admit(4)).unwrap_err().contains("not a target"));
     cluster.does(5, ShardStep::Aim { targets: ids(&[1, 2, 4]) }).unwrap();
-    assert!(cluster.does(4, admit(4)).unwrap_err().contains("only its owner"));
+    assert!(cluster.does(4, admit(4)).unwrap_err().contains("only the primary"));
     assert!(cluster.does(1, admit(2)).unwrap_err().contains("already"));
     cluster.does(1, admit(4)).unwrap();
     assert_eq!(cluster.shard().in_sync, ids(&[1, 2, 3, 4]));
@@ -128,12 +128,12 @@ fn only_the_owner_lets_a_target_into_the_set() {
 fn nobody_leaves_the_set_who_is_needed() {
     let mut cluster = ShardsFixture::founded();
     let drop = |id| ShardStep::Drop { node: n(id) };
-    assert!(cluster.does(2, drop(1)).unwrap_err().contains("owns it"));
-    assert!(cluster.does(2, drop(3)).unwrap_err().contains("lives"), "the leader may not");
+    assert!(cluster.does(2, drop(1)).unwrap_err().contains("is the primary"));
+    assert!(cluster.does(2, drop(3)).unwrap_err().contains("live target"), "the leader may not");
     cluster.does(1, drop(3)).unwrap();
     cluster.down = ids(&[2]);
-    assert!(cluster.does(5, drop(2)).unwrap_err().contains("fewer than 2"));
-    assert!(cluster.does(1, drop(2)).unwrap_err().contains("fewer than 2"));
+    assert!(cluster.does(5, drop(2)).unwrap_err().contains("quorum of 2"));
+    assert!(cluster.does(1, drop(2)).unwrap_err().contains("quorum of 2"));
     assert_eq!(cluster.shard().in_sync, ids(&[1, 2]));
 }
 
@@ -148,7 +148,7 @@ fn a_node_that_leaves_the_cluster_leaves_every_shard() {
     cluster.remove(3);
     cluster.remove(2);
     let shard = cluster.shard();
-    assert_eq!((shard.owner, shard.epoch), (n(4), 4), "begun anew, with a higher epoch");
+    assert_eq!((shard.owner, shard.epoch), (n(4), 4), "recreated empty, with a higher epoch");
     assert_eq!((shard.in_sync, shard.targets), (ids(&[4]), ids(&[4])));
 }
 

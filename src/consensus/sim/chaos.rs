@@ -1,4 +1,4 @@
-//! What goes wrong, and that all is well again afterwards.
+//! The scenarios: fault injection under load, and the checks after healing.
 
 use rand::Rng;
 
@@ -10,14 +10,13 @@ use crate::consensus::testnet;
 use crate::id::NodeId;
 
 const SECOND: u64 = 1_000_000;
-/// How long things go wrong.
 const RAGE: u64 = 15 * SECOND;
-/// How soon after healing every node must have a live session and every client be served.
+/// The time after healing within which every node must have a session and every client a response.
 const RECOVERY: u64 = 12 * SECOND;
-/// How soon after that the group is as the rules ask for.
+/// The additional time within which the Raft configuration must converge.
 const SETTLE: u64 = 8 * SECOND;
 
-/// Lets things go wrong for a while, under load.
+/// Injects random faults while clients generate load.
 pub fn rage(world: &mut ConsensusSimWorld) -> Result<(), String> {
     world.network.loss = [0, 20, 150][world.rng.random_range(0..3)];
     world.network.doubled = 30;
@@ -46,7 +45,8 @@ fn fault(world: &mut ConsensusSimWorld) -> Result<(), String> {
     match world.rng.random_range(0..kinds) {
         12.. => return operator::act(world),
         10 | 11 => {
-            // The leader and one other on one side: it goes on as if it led, for a while.
+            // Partition the leader and one other node from the rest, so that it is briefly a stale
+            // leader.
             let leader = world.leader().unwrap_or(id);
             world.network.split(&[leader, id], &ids);
         }
@@ -81,12 +81,12 @@ fn stall(world: &mut ConsensusSimWorld, id: NodeId, length: u64) {
     }
 }
 
-/// Lets the cluster come up, kills the leader, and returns how long it took, in microseconds, until
-/// a survivor's change was made everywhere and the dead node's session was over.
+/// Starts the cluster and kills the leader. Returns the microseconds until a survivor's proposal is
+/// applied everywhere and the dead node's session has ended.
 pub fn kill_the_leader(world: &mut ConsensusSimWorld) -> Result<u64, String> {
     let up = 6 * SECOND + world.rng.random_range(0..SECOND);
     world.pass(up)?;
-    let dead = world.leader().ok_or("nobody leads after 6 seconds")?;
+    let dead = world.leader().ok_or("no leader after 6 seconds")?;
     world.kill(dead);
     let killed = world.now;
     let survivors: Vec<NodeId> = world.ids().into_iter().filter(|id| *id != dead).collect();
@@ -104,10 +104,10 @@ pub fn kill_the_leader(world: &mut ConsensusSimWorld) -> Result<u64, String> {
         }
         world.pass(world.now + 10_000)?;
     }
-    Err("nothing worked 20 seconds after the leader's death".into())
+    Err("the cluster did not recover within 20 seconds of the leader's crash".into())
 }
 
-/// Lets a cluster come up on slow disks, and demands that under load each node keeps its session.
+/// Starts a cluster on slow disks, and checks that each node keeps its session under load.
 pub fn wait_for_disks(world: &mut ConsensusSimWorld) -> Result<(), String> {
     world.pass(25 * SECOND)?;
     for _ in 0..400 {
@@ -128,7 +128,7 @@ fn take_out_the_lost(world: &mut ConsensusSimWorld) -> Result<(), String> {
     for id in world.ids() {
         if world.nodes[&id].wiped {
             if world.nodes[&id].out.is_none() {
-                return Err(format!("{id} lost its disk, and goes on"));
+                return Err(format!("{id} is still running after it lost its disk"));
             }
             operator::take_out(world, id)?;
         }
@@ -136,7 +136,7 @@ fn take_out_the_lost(world: &mut ConsensusSimWorld) -> Result<(), String> {
     world.pass(world.now + SETTLE)
 }
 
-/// Ends all faults, and demands that everything works again and that all nodes are equal.
+/// Heals all faults, and checks that the cluster recovers and that all nodes converge.
 pub fn heal(world: &mut ConsensusSimWorld) -> Result<(), String> {
     world.network = RaftNetwork::default();
     for id in world.ids() {
@@ -149,7 +149,7 @@ pub fn heal(world: &mut ConsensusSimWorld) -> Result<(), String> {
     lockers::end_all(world)?;
     take_out_the_lost(world)?;
     for id in world.ids() {
-        // One that was removed before it heard from anybody is turned away by the network.
+        // A node that was removed before it received any entry is rejected by the network layer.
         let never = world.removed.contains(&id) && world.nodes[&id].last == 0;
         if never || world.nodes[&id].out.is_some() {
             world.kill(id);
@@ -159,11 +159,11 @@ pub fn heal(world: &mut ConsensusSimWorld) -> Result<(), String> {
         let core = world.nodes[&id].core.as_ref();
         let live = core.and_then(|core| core.live_until()).is_some_and(|until| until > clock);
         if !live {
-            return Err(format!("{id} has no live session {RECOVERY} µs after all was healed"));
+            return Err(format!("{id} has no live session {RECOVERY} µs after healing"));
         }
         world.propose_at(id, testnet::put("last"))?;
     }
-    // A slow disk has a few writes to make until all is applied everywhere.
+    // A slow disk needs a few syncs before everything is applied everywhere.
     world.pass(world.now + 2 * SECOND + 6 * world.setup.sync.1)?;
     world.invariants.healed(&world.nodes)
 }

@@ -1,4 +1,5 @@
-//! Nodes that come and go in the simulated cluster.
+//! Starts the nodes that join the simulated cluster, and retires those that stop with a fatal
+//! error.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +9,7 @@ use crate::consensus::raft::fatal_error::FatalError;
 use crate::id::NodeId;
 
 impl ConsensusSimWorld {
-    /// Nodes that joined are started; they ask for as long as they are not told.
+    /// Starts every new member. A real node would retry its join until it got a response.
     pub(super) fn let_in(&mut self, changes: &[MachineChange]) -> Result<(), String> {
         let members = changes.iter().filter_map(|change| match change {
             MachineChange::Members(members) => Some(members.all().keys().copied()),
@@ -23,7 +24,7 @@ impl ConsensusSimWorld {
         Ok(())
     }
 
-    /// A node ends for good: only those may that were removed, or that lost their disk.
+    /// Stops a node permanently. That is correct only if it was removed or lost its disk.
     pub(super) fn stands_back(&mut self, id: NodeId, fatal: FatalError) -> Result<(), String> {
         let node = &self.nodes[&id];
         let right = match &fatal {
@@ -34,7 +35,7 @@ impl ConsensusSimWorld {
             _ => false,
         };
         if !right {
-            return Err(format!("{id} stands back: {fatal}"));
+            return Err(format!("{id} stopped unexpectedly: {fatal}"));
         }
         self.kill(id);
         if let Some(node) = self.nodes.get_mut(&id) {

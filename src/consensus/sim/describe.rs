@@ -1,17 +1,16 @@
-//! What a failing run says of its nodes.
+//! Describes the state of the nodes when a run fails.
 
 use super::world::{ConsensusSimWorld, SimRaftNode};
 use crate::id::NodeId;
 
 impl ConsensusSimWorld {
-    /// All that matters of each node, for people.
     pub fn describe(&self) -> String {
         let line = |(id, node): (&NodeId, &SimRaftNode)| {
             let (life, last) = (node.life, node.last);
-            let out = node.out.as_ref().map(|out| format!(", out: {out}")).unwrap_or_default();
+            let out = node.out.as_ref().map(|out| format!(", stopped: {out}")).unwrap_or_default();
             let wiped = if node.wiped { ", disk replaced" } else { "" };
             let core = node.core.as_ref().map_or_else(
-                || "does not run".to_owned(),
+                || "not running".to_owned(),
                 |core| {
                     let members = core.machine().members().all().values();
                     let drain = members.filter(|member| member.draining).map(|member| member.node);
@@ -21,7 +20,7 @@ impl ConsensusSimWorld {
                     format!("{:?}, sessions {sessions:?}, draining {drain:?}", core.status())
                 },
             );
-            format!("\n  {id}: life {life}, {last} entries{wiped}{out}, {core}")
+            format!("\n  {id}: start {life}, {last} entries{wiped}{out}, {core}")
         };
         let nodes: String = self.nodes.iter().map(line).collect();
         format!("\n  at {} µs, removed: {:?}{nodes}", self.now, self.removed)

@@ -1,4 +1,4 @@
-//! A disk that forgets, in a crash, a part of what was not synced.
+//! A simulated disk that loses some of its unsynced writes in a crash.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -16,16 +16,16 @@ use crate::id::NodeId;
 #[derive(Default)]
 struct SimPlatter {
     durable: SimDiskImage,
-    /// What is not synced, with its marks.
+    /// The unsynced writes, with their marks.
     unsynced: Vec<(u64, DiskWrite)>,
-    /// The marks up to which all was submitted, and is durable.
+    /// The marks up to which writes have been submitted and synced.
     submitted: u64,
     synced: u64,
-    /// Whether it takes its time: what was submitted is synced when it is told so.
+    /// Whether writes are synced only by an explicit call to `sync`.
     slow: bool,
-    /// What decides, whenever an eager one is looked at, whether it is done with one write more.
+    /// If set, decides at each poll whether one more write has completed.
     eager: Option<StdRng>,
-    /// The log as the process sees it, with what was compacted.
+    /// The log as the process sees it, including compacted entries.
     history: BTreeMap<u64, (u64, Bytes)>,
     lies: bool,
     birth: u64,
@@ -47,8 +47,8 @@ struct SimDiskImage {
 pub struct SimRaftDisk(Rc<RefCell<SimPlatter>>);
 
 impl SimRaftDisk {
-    /// An empty disk; one that lies says "synced" and is not, one that is slow does when
-    /// [`SimRaftDisk::sync`] is called, and not before, unless it is eager.
+    /// An empty disk. One that lies reports syncs that did not happen. A slow one syncs only when
+    /// [`SimRaftDisk::sync`] is called, unless it is also eager.
     pub fn new(setup: &ConsensusSimSetup, birth: u64) -> Self {
         let slow = setup.sync.1 > 0 || setup.eager;
         let lies = setup.disks_lie;
@@ -57,28 +57,28 @@ impl SimRaftDisk {
         Self(Rc::new(RefCell::new(platter)))
     }
 
-    /// The next write fails, half-way: the process dies in it.
+    /// Makes the process crash during the next write.
     pub fn die_in_next_write(&self) {
         self.0.borrow_mut().dying = true;
     }
 
-    /// Whether a write failed because of [`SimRaftDisk::die_in_next_write`]. Asking clears it.
+    /// Returns and clears the flag that [`SimRaftDisk::die_in_next_write`] set.
     pub fn take_dying(&self) -> bool {
         std::mem::take(&mut self.0.borrow_mut().dying)
     }
 
-    /// What a slow disk is to sync next, up to which mark.
+    /// The mark that the next sync must reach, if any writes are unsynced.
     pub fn behind(&self) -> Option<u64> {
         let platter = self.0.borrow();
         (platter.synced < platter.submitted).then_some(platter.submitted)
     }
 
-    /// A slow disk has synced all up to a mark.
+    /// Completes a sync up to this mark.
     pub fn sync(&self, mark: u64) {
         self.0.borrow_mut().sync(mark);
     }
 
-    /// The process was killed: a random part of what was not synced is lost, the latest first.
+    /// Simulates a crash, which loses a random suffix of the unsynced writes.
     pub fn crash(&self, rng: &mut StdRng) {
         let mut platter = self.0.borrow_mut();
         platter.dying = false;
@@ -89,14 +89,13 @@ impl SimRaftDisk {
         platter.history = entries.iter().map(line).collect();
     }
 
-    /// The entries between two indexes that went over this disk, compacted ones too: their term
-    /// and data.
+    /// The terms and data of the entries in this range, including compacted ones.
     pub fn history(&self, low: u64, high: u64) -> Vec<(u64, (u64, Bytes))> {
         let platter = self.0.borrow();
         platter.history.range(low..=high).map(|(index, entry)| (*index, entry.clone())).collect()
     }
 
-    /// What a process finds at its start.
+    /// Loads the log, as a process does when it starts.
     pub fn load(&self) -> LoadedLog {
         let mut platter = self.0.borrow_mut();
         platter.flush();
@@ -114,7 +113,7 @@ impl SimRaftDisk {
     }
 }
 
-/// First byte of what stands in a history for a change of the group; entries begin with 1.
+/// The first byte of a configuration change in the history. Normal entries begin with 1.
 pub const CHANGE: u8 = 0xcc;
 
 fn line(entry: &Entry) -> (u64, (u64, Bytes)) {

@@ -1,4 +1,4 @@
-//! Calls that take locks, wait for them and for each other, give up, release and end.
+//! A workload of calls that acquire, withdraw and release locks, await each other, and complete.
 
 use std::collections::BTreeMap;
 
@@ -10,17 +10,16 @@ use crate::id::{CallId, NodeId};
 use crate::wire::locks::{LockMode, LockOwner};
 use crate::wire::shards::StateKey;
 
-/// Keys: few, so that calls meet.
+/// There are few keys, so that calls contend for them.
 const KEYS: u32 = 3;
-/// Calls that live on a node at once.
+/// Maximum number of concurrent calls on a node.
 const CALLS: usize = 4;
 
-/// A call.
 #[derive(Default)]
 pub struct SimLocker {
-    /// What it asked for, by which ticket.
+    /// The ticket and key of its pending request.
     asked: Option<(u64, StateKey)>,
-    /// It waits for other calls.
+    /// Whether it awaits other calls.
     waits: bool,
     held: Vec<(StateKey, LockMode)>,
 }
@@ -38,7 +37,6 @@ impl SimLockers {
         self.calls.retain(|(node, _), _| *node != id);
     }
 
-    /// A node was told something.
     pub fn told(&mut self, id: NodeId, told: &LockNews) {
         match told {
             LockNews::Answer { ticket, call, key, mode, result } => {
@@ -63,7 +61,7 @@ impl SimLockers {
     }
 }
 
-/// A call at a random node does something.
+/// Lets a call on a random node take one action.
 pub fn act(world: &mut ConsensusSimWorld) -> Result<(), String> {
     let Some(id) = world.running_node() else { return Ok(()) };
     let calls: Vec<CallId> =
@@ -142,7 +140,7 @@ fn end(world: &mut ConsensusSimWorld, id: NodeId, call: CallId) -> Result<(), St
     world.asks(id, LockRequest::End { ticket, call })
 }
 
-/// Every call ends. None of them was forgotten: who still waits has not got the lock.
+/// Completes all calls, after checking that no call still waits for a lock that it was granted.
 pub fn end_all(world: &mut ConsensusSimWorld) -> Result<(), String> {
     for ((id, call), caller) in &world.lockers.calls {
         let core = world.nodes[id].core.as_ref();
@@ -152,7 +150,7 @@ pub fn end_all(world: &mut ConsensusSimWorld) -> Result<(), String> {
             core.machine().locks().held(key, &LockOwner { call: *call, session }).is_some()
         });
         if held {
-            return Err(format!("{call} of {id} has {key}, and was not told"));
+            return Err(format!("{call} on {id} holds {key}, but was not notified"));
         }
     }
     let calls: Vec<_> = world.lockers.calls.keys().copied().collect();

@@ -1,11 +1,14 @@
-//! Whole clusters of [`ConsensusCore`](super::core::ConsensusCore) in virtual time, from a seed:
-//! messages are lost, doubled, delayed and reordered; links are cut, one way or both; nodes stand
-//! still, are killed with the loss of what they had not synced, and start again; clocks run apart.
-//! The properties in [`invariants`] are checked after each step; at the end all is healed and
-//! progress is demanded.
+//! Deterministic simulation of a cluster of [`ConsensusCore`](super::core::ConsensusCore)s, in
+//! virtual time and from a seed.
 //!
-//! `FAASM_SEED=7 cargo test --lib consensus::sim` replays one seed, `FAASM_SIM_SEEDS=5000` tries
-//! that many. In three seeds of four nodes also join, drain, are removed and lose disks.
+//! Messages are lost, duplicated, delayed and reordered. Links fail in one or both directions.
+//! Nodes pause, crash with the loss of unsynced writes, and restart, and their clocks drift. In
+//! three of four seeds, nodes also join, drain, are removed and lose their disks. The safety
+//! properties in [`invariants`] are checked after each step. At the end, all faults are healed and
+//! liveness is checked.
+//!
+//! `FAASM_SEED=7 cargo test --lib consensus::sim` replays one seed, and `FAASM_SIM_SEEDS=5000` sets
+//! the number of seeds.
 
 mod chaos;
 mod comings;
@@ -25,16 +28,16 @@ use world::ConsensusSimWorld;
 
 /// Seeds tried by default: half a minute on two cores in a debug build.
 const SEEDS: u64 = 1_000;
-/// Seeds in which a planted bug must be found.
+/// The number of seeds within which an injected bug must be found.
 const PLANTED: u64 = 200;
-/// Failures after which a core stops to look for more.
+/// Each thread stops after this many failures.
 const FEW: usize = 12;
 
 fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
-/// Runs one seed to the end: chaos, then healing. Returns a digest of all that happened.
+/// Runs one seed: faults, then healing. Returns a digest of the run.
 fn run(seed: u64, setup: ConsensusSimSetup) -> Result<u64, String> {
     let run = || {
         let mut world = ConsensusSimWorld::new(seed, setup);
@@ -43,14 +46,14 @@ fn run(seed: u64, setup: ConsensusSimSetup) -> Result<u64, String> {
             Err(why) => Err(format!("{why}{}", world.describe())),
         }
     };
-    // raft-rs panics where it finds its own invariants broken.
+    // raft-rs panics when one of its own invariants is violated.
     catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         Err(format!("a node panicked: {}", text.unwrap_or_default()))
     })
 }
 
-/// Runs seeds on all cores; returns those that failed, in order, as each core found its first few.
+/// Runs seeds on all cores, and returns the first failures of each thread, sorted by seed.
 fn failures(
     seeds: std::ops::Range<u64>,
     setup: impl Fn(u64) -> ConsensusSimSetup + Sync,
@@ -85,8 +88,8 @@ fn no_schedule_of_failures_breaks_a_promise() {
     panic!("{all}replay it: FAASM_SEED={seed} cargo test --lib consensus::sim::no_schedule");
 }
 
-/// The node that led is killed under load: a change that a survivor wants at once is made, and the
-/// dead node's session is over, within 8 s of its clients' time.
+/// After the leader is killed, a survivor's proposal is applied and the dead node's session ends
+/// within 8 s of virtual time.
 #[test]
 fn within_8_seconds_of_the_leaders_death_all_works_again() {
     for seed in number("FAASM_SEED").map_or(0..100, |seed| seed..seed + 1) {
@@ -98,7 +101,7 @@ fn within_8_seconds_of_the_leaders_death_all_works_again() {
     }
 }
 
-/// Syncs that take two seconds are slow, and cost nobody its session.
+/// No session is lost when each sync takes about two seconds.
 #[test]
 fn on_very_slow_disks_sessions_are_opened_and_kept() {
     for seed in number("FAASM_SEED").map_or(0..10, |seed| seed..seed + 1) {
@@ -116,22 +119,25 @@ fn on_very_slow_disks_sessions_are_opened_and_kept() {
 fn a_seed_replays_the_same_run() {
     let digest = |seed| run(seed, ConsensusSimSetup::of(seed)).unwrap();
     assert_eq!(digest(3), digest(3));
-    assert_ne!(digest(3), digest(4), "the digest tells runs apart");
+    assert_ne!(digest(3), digest(4), "different seeds should have different digests");
 }
 
-/// Proof that the simulation finds what it is for: a disk that says "synced" too early is the same
-/// as a vote or an acknowledgement that leaves before the disk was written.
+/// Checks that the simulation detects real bugs. A disk that reports a sync too early is equivalent
+/// to sending a vote or an acknowledgement before it is durable.
 #[test]
 fn a_disk_that_lies_is_found() {
     let setup = ConsensusSimSetup { disks_lie: true, ..ConsensusSimSetup::default() };
-    assert!(!failures(0..PLANTED, |_| setup).is_empty(), "{PLANTED} seeds did not notice it");
+    assert!(
+        !failures(0..PLANTED, |_| setup).is_empty(),
+        "the bug was not detected in {PLANTED} seeds"
+    );
 }
 
-/// A clock that runs slower than the 10 % allowed makes a node believe in a session that is over.
+/// With more than the tolerated 10 % of clock drift, a node relies on a session that has ended.
 #[test]
 fn clocks_that_run_too_far_apart_are_found() {
     let setup = ConsensusSimSetup { clock_drift_percent: 40, ..ConsensusSimSetup::default() };
     let found = failures(0..PLANTED, |_| setup);
-    let why = &found.first().expect("no seed noticed it").1;
-    assert!(why.contains("believes it live"), "found something else: {why}");
+    let why = &found.first().expect("some seed should detect the drift").1;
+    assert!(why.contains("still considers it live"), "found something else: {why}");
 }

@@ -9,25 +9,22 @@ use rand::rngs::StdRng;
 use crate::id::NodeId;
 use crate::wire::consensus::ConsensusMessage;
 
-/// What travels.
 #[derive(Debug, Clone)]
 pub enum RaftPacket {
-    /// Of raft-rs.
     Raft(RaftMessage),
-    /// Anything else.
     Other(ConsensusMessage),
 }
 
-/// How bad it is.
+/// The current faults of the network.
 #[derive(Debug, Clone, Default)]
 pub struct RaftNetwork {
-    /// Lost, per thousand.
+    /// Packets lost, per thousand.
     pub loss: u32,
-    /// Doubled, per thousand.
+    /// Packets duplicated, per thousand.
     pub doubled: u32,
-    /// Delayed long, and so reordered, per thousand.
+    /// Packets delayed enough to be reordered, per thousand.
     pub late: u32,
-    /// Directed links that carry nothing.
+    /// Directed links that drop all packets.
     pub cut: BTreeSet<(NodeId, NodeId)>,
 }
 

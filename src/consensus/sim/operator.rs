@@ -1,4 +1,4 @@
-//! What operators do: let nodes in, drain and remove them, stop them, replace disks.
+//! Operator actions: adding, draining, removing and stopping nodes, and replacing their disks.
 
 use rand::Rng;
 
@@ -7,10 +7,10 @@ use crate::id::NodeId;
 use crate::wire::consensus::ConsensusCommand;
 use crate::wire::members::{JoinToken, KeyHash, MemberCommand, TokenHash};
 
-/// Most nodes ever.
+/// Maximum number of nodes over a whole run.
 const MAX_NODES: u64 = 8;
 
-/// Does one thing, at a node that may not be able to.
+/// Takes one random action, which may fail.
 pub fn act(world: &mut ConsensusSimWorld) -> Result<(), String> {
     let ids = world.ids();
     let id = ids[world.rng.random_range(0..ids.len())];
@@ -30,7 +30,7 @@ pub fn act(world: &mut ConsensusSimWorld) -> Result<(), String> {
     }
 }
 
-/// Asks for a change of the members at some running node.
+/// Proposes a membership change on a random running node.
 fn ask(world: &mut ConsensusSimWorld, command: MemberCommand) -> Result<(), String> {
     let Some(id) = world.running_node() else { return Ok(()) };
     world.propose_at(id, ConsensusCommand::Member(command))
@@ -55,7 +55,7 @@ fn join(world: &mut ConsensusSimWorld) -> Result<(), String> {
     ask(world, join)
 }
 
-/// Asks for a removal, if enough would be left, also of those that lost their disks.
+/// Proposes a removal, if enough nodes with intact disks would remain.
 pub fn remove(world: &mut ConsensusSimWorld, id: NodeId) -> Result<(), String> {
     let left = world.nodes.iter().filter(|(id, n)| !world.removed.contains(id) && !n.wiped).count();
     let lost = world.nodes.values().any(|node| node.wiped && node.out.is_none());
@@ -66,13 +66,12 @@ pub fn remove(world: &mut ConsensusSimWorld, id: NodeId) -> Result<(), String> {
     ask(world, MemberCommand::Remove { node: id })
 }
 
-/// Asks that a node drains, or that it does not any more.
 pub fn drain(world: &mut ConsensusSimWorld, node: NodeId, draining: bool) -> Result<(), String> {
     ask(world, MemberCommand::SetDraining { node, draining })
 }
 
-/// One disk may be lost for good, while all others of an odd number of voters are still there and
-/// nobody is taken out: the group stands it.
+/// Whether the group can tolerate the loss of this node's disk: it has at least three voters, no
+/// other disk was lost, and no node is being removed.
 fn may_lose(world: &ConsensusSimWorld, id: NodeId) -> bool {
     let quiet = world.removed.is_empty() && world.nodes.values().all(|node| !node.wiped);
     let newest = world.nodes.values().filter_map(|node| node.core.as_ref());
@@ -85,7 +84,7 @@ fn may_lose(world: &ConsensusSimWorld, id: NodeId) -> bool {
         })
 }
 
-/// Asks for the removal of a node that is gone for good.
+/// Proposes the removal of a node that has failed permanently.
 pub fn take_out(world: &mut ConsensusSimWorld, id: NodeId) -> Result<(), String> {
     world.removed.insert(id);
     ask(world, MemberCommand::Remove { node: id })

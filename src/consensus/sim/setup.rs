@@ -1,17 +1,16 @@
-//! What kinds of worlds there are.
+//! The parameters of a simulation run.
 
-/// What kind of world.
 #[derive(Debug, Clone, Copy)]
 pub struct ConsensusSimSetup {
-    /// Disks say "synced" and are not.
+    /// Disks report syncs that did not happen.
     pub disks_lie: bool,
-    /// Clocks run faster or slower by up to this; 4 is inside what sessions allow for.
+    /// Maximum clock drift in either direction. Sessions tolerate the default of 4.
     pub clock_drift_percent: u64,
     /// Nodes join, drain and are removed, and one may lose its disk.
     pub operators: bool,
-    /// Microseconds that a disk takes to sync, at least and at most.
+    /// Minimum and maximum duration of a sync, in microseconds.
     pub sync: (u64, u64),
-    /// Disks may be done with a write whenever they are asked, also between two of one step.
+    /// A write may complete whenever the disk is polled, even in the middle of a step.
     pub eager: bool,
 }
 
@@ -28,8 +27,8 @@ impl Default for ConsensusSimSetup {
 }
 
 impl ConsensusSimSetup {
-    /// Of a seed: in three of four nodes also come and go; disks are fast, eager, slow or
-    /// very slow.
+    /// The parameters for a seed. Three of four seeds have operators, and disks are fast, eager,
+    /// slow or very slow.
     pub fn of(seed: u64) -> Self {
         let sync = (0, [0, 20_000, 800_000][(seed % 3) as usize]);
         let eager = seed.is_multiple_of(6);

@@ -1,4 +1,4 @@
-//! The simulated cluster: nodes, clock, queue of what is to happen.
+//! The simulated cluster: its nodes, the virtual clock and the event queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -25,15 +25,15 @@ use crate::id::{Incarnation, NodeId};
 use crate::wire::consensus::{ConsensusCommand, ConsensusMessage};
 use crate::wire::members::{ClusterMember, MemberCommand};
 
-/// Microseconds of a tick.
+/// The length of a tick, in microseconds.
 const TICK: u64 = 100_000;
-/// A session, as by default.
+/// The default length of a session.
 const SESSION: Duration = Duration::from_secs(3);
 /// How long a voter is down before it is replaced.
 const REPLACE_AFTER: Duration = Duration::from_secs(5);
-/// How long clients wait: past the end, so that what is never answered is found.
+/// Client deadlines lie beyond the end of the run, so that a missing response is detected.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Functions that clients put and delete: few, so that they overwrite each other.
+/// Clients use few function names, so that they overwrite each other.
 const NAMES: u32 = 6;
 
 /// A node: its disk, and its process while it runs.
@@ -41,29 +41,28 @@ pub struct SimRaftNode {
     pub core: Option<ConsensusCore<SimRaftDisk>>,
     pub disk: SimRaftDisk,
     pub life: u64,
-    /// Until when its process stands still.
+    /// The time until which its process is paused.
     pub stalled: u64,
-    /// Until when it believed its session live, before the step that is under way.
+    /// The expiry of its session lease, by its own clock, before the current step.
     pub believed: Option<Instant>,
     /// How fast its clock runs, in percent of true time.
     clock: u64,
     settings: CoreSettings,
-    /// Processes that ran before its disk was made.
+    /// The number of starts before its disk was last replaced.
     before: u64,
     /// The last index of its log.
     pub last: u64,
-    /// Whether its disk was replaced, or the cluster removed it: why its process ended for good.
+    /// The error with which it stopped permanently, after its removal or the loss of its disk.
     pub out: Option<FatalError>,
     /// Whether its disk was replaced.
     pub wiped: bool,
-    /// Whether its disk is at work.
+    /// Whether a sync is in progress.
     syncing: bool,
-    /// Whether it stops; what it settles then, nobody asked for.
+    /// Whether it is shutting down. Proposals that complete then are not those of clients.
     closing: bool,
 }
 
 impl SimRaftNode {
-    /// Which life of the node its process is.
     pub fn incarnation(&self) -> Incarnation {
         Incarnation(self.life - self.before)
     }
@@ -76,7 +75,6 @@ enum ConsensusSimEvent {
     Synced(NodeId, u64, u64),
 }
 
-/// The world.
 pub struct ConsensusSimWorld {
     pub rng: StdRng,
     pub network: RaftNetwork,
@@ -85,9 +83,9 @@ pub struct ConsensusSimWorld {
     pub lockers: SimLockers,
     /// True time, in microseconds.
     pub now: u64,
-    /// Nodes whose removal was asked for.
+    /// Nodes whose removal was requested.
     pub removed: BTreeSet<NodeId>,
-    /// Joins asked for.
+    /// The number of joins requested.
     pub joins: u8,
     pub setup: ConsensusSimSetup,
     snapshot_after: u64,
@@ -188,7 +186,7 @@ impl ConsensusSimWorld {
         (node.disk, node.before, node.wiped) = (disk, node.life, true);
     }
 
-    /// Stops a node as its operator would: it hands over, and ends soon.
+    /// Shuts a node down gracefully: it transfers leadership, and exits half a second later.
     pub fn close(&mut self, id: NodeId) -> Result<(), String> {
         let life = self.nodes[&id].life;
         self.plan(self.now + 500_000, ConsensusSimEvent::End(id, life));
@@ -200,19 +198,18 @@ impl ConsensusSimWorld {
         })
     }
 
-    /// A node that stops has stopped.
+    /// Completes a node's shutdown immediately.
     pub fn end_if_closing(&mut self, id: NodeId) {
         if self.nodes[&id].closing {
             self.kill(id);
         }
     }
 
-    /// A digest of all that happened.
+    /// A digest of the run so far.
     pub fn digest(&self) -> u64 {
         self.digest.finish()
     }
 
-    /// All node ids.
     pub fn ids(&self) -> Vec<NodeId> {
         self.nodes.keys().copied().collect()
     }
@@ -282,7 +279,7 @@ impl ConsensusSimWorld {
         })
     }
 
-    /// A call at this node asks for something of the locks.
+    /// Submits a lock request on this node.
     pub fn asks(&mut self, id: NodeId, ask: LockRequest) -> Result<(), String> {
         self.step(id, |core, _, _| {
             core.ask(ask);
@@ -301,7 +298,7 @@ impl ConsensusSimWorld {
         })
     }
 
-    /// A random node that can be spoken to.
+    /// A random node that is running and accepts requests.
     pub fn running_node(&mut self) -> Option<NodeId> {
         let able =
             |node: &SimRaftNode| node.core.is_some() && node.stalled <= self.now && !node.closing;
@@ -313,7 +310,7 @@ impl ConsensusSimWorld {
         Some(running[self.rng.random_range(0..running.len())])
     }
 
-    /// Lets time pass until `until`.
+    /// Processes all events up to the time `until`.
     pub fn pass(&mut self, until: u64) -> Result<(), String> {
         while let Some(((at, _), _)) = self.queue.first_key_value() {
             if *at > until {
@@ -341,7 +338,7 @@ impl ConsensusSimWorld {
         let id = *id;
         let Some(node) = self.nodes.get(&id) else { return Ok(()) };
         if node.stalled > self.now {
-            // It waits in the socket until the process goes on.
+            // The event waits in the socket until the process resumes.
             let at = node.stalled;
             self.plan(at, what);
             return Ok(());
@@ -383,7 +380,7 @@ impl ConsensusSimWorld {
         self.stepped(id, true, |_, _, _| Ok(()))
     }
 
-    /// Gives a running node an event, lets it do all it has to, and checks.
+    /// Gives a running node an event, performs its effects, and checks the invariants.
     fn step(
         &mut self,
         id: NodeId,
@@ -427,7 +424,7 @@ impl ConsensusSimWorld {
         }
         effects.into_iter().try_for_each(|effect| self.effect(id, effect))?;
         if let Some(node) = self.nodes.get_mut(&id) {
-            // An empty disk in place of one that was lost: what it had counts.
+            // For a replaced disk, keep the last index of the one that was lost.
             let last = node.core.as_ref().map(|core| core.raft().log().last());
             node.last = last.filter(|_| !node.wiped).unwrap_or(node.last);
         }
@@ -450,7 +447,7 @@ impl ConsensusSimWorld {
             CoreEffect::Send(to, message) => self.send(id, to, RaftPacket::Other(message)),
             CoreEffect::Changed(changes) => {
                 self.let_in(&changes)?;
-                // A removal ends the session at once, by an admin's word.
+                // The removal of a node ends its session immediately, whatever its lease says.
                 let own = |change: &MachineChange| match change {
                     MachineChange::Ended(id) => !self.removed.contains(&id.node),
                     _ => true,

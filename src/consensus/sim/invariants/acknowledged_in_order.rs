@@ -1,5 +1,6 @@
-//! A proposal takes effect between its call and its answer, and so does a read: it sees all that
-//! was acknowledged before it began. What was acknowledged stands in the log.
+//! Linearizability: a proposal takes effect between its submission and its response, and a read
+//! sees everything that was acknowledged before it began. Every acknowledged proposal is in the
+//! log.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use crate::id::NodeId;
 /// What clients saw.
 #[derive(Default)]
 pub struct AcknowledgedOrder {
-    /// The highest index that any client was told of.
+    /// The highest index that has been acknowledged to any client.
     told: u64,
     proposals: BTreeMap<(NodeId, u64), u64>,
     reads: BTreeMap<(NodeId, u64), u64>,
@@ -18,12 +19,11 @@ pub struct AcknowledgedOrder {
 }
 
 impl AcknowledgedOrder {
-    /// A client proposed.
     pub fn proposed(&mut self, node: NodeId, number: u64) {
         self.proposals.insert((node, number), self.told);
     }
 
-    /// It was told that its proposal was applied.
+    /// A client's proposal was acknowledged at this index.
     pub fn settled(&mut self, node: NodeId, number: u64, index: u64) -> Result<(), String> {
         let Some(before) = self.proposals.remove(&(node, number)) else {
             return Err(format!("proposal {number} of {node} was settled twice, or never made"));
@@ -36,17 +36,15 @@ impl AcknowledgedOrder {
         Ok(())
     }
 
-    /// Nobody waits for it any more.
     pub fn given_up(&mut self, node: NodeId, number: u64) {
         self.proposals.remove(&(node, number));
     }
 
-    /// A client began to read.
     pub fn read_began(&mut self, node: NodeId, number: u64) {
         self.reads.insert((node, number), self.told);
     }
 
-    /// It was told how far its node has applied.
+    /// A client's read completed at this applied index.
     pub fn read_done(&mut self, node: NodeId, number: u64, index: u64) -> Result<(), String> {
         let Some(before) = self.reads.remove(&(node, number)) else {
             return Err(format!("read {number} of {node} was done twice, or never begun"));
@@ -58,31 +56,32 @@ impl AcknowledgedOrder {
         Err(format!("a read at {node} saw {index} when {before} had been acknowledged"))
     }
 
-    /// Nobody waits for it any more.
     pub fn read_given_up(&mut self, node: NodeId, number: u64) {
         self.reads.remove(&(node, number));
     }
 
-    /// The node's clients are gone with it.
+    /// The clients of a killed node no longer wait.
     pub fn killed(&mut self, node: NodeId) {
         self.proposals.retain(|(of, _), _| *of != node);
         self.reads.retain(|(of, _), _| *of != node);
     }
 
-    /// Nobody waits: all is healed.
+    /// Checks that no client is still waiting after healing.
     pub fn all_settled(&self) -> Result<(), String> {
         match self.proposals.keys().chain(self.reads.keys()).next() {
             None => Ok(()),
-            Some((node, number)) => Err(format!("{number} of {node} waits although all is well")),
+            Some((node, number)) => {
+                Err(format!("request {number} of {node} is still waiting after healing"))
+            }
         }
     }
 
-    /// Each acknowledged proposal stands where its client was told.
+    /// Checks that each acknowledged proposal is in the log at its acknowledged index.
     pub fn acknowledged_are_in(&self, log: &CommittedLog) -> Result<(), String> {
         for (node, number, index) in &self.settled {
             let id = log.entry(*index).and_then(|data| decode_entry(data).ok()).map(|p| p.id);
             if id.is_none_or(|id| (id.node, id.number) != (*node, *number)) {
-                return Err(format!("{number} of {node} does not stand at {index}: {id:?}"));
+                return Err(format!("proposal {number} of {node} is not at index {index}: {id:?}"));
             }
         }
         Ok(())

@@ -1,5 +1,5 @@
-//! However often a proposal stands in the log, it is done once, at its first place. The registry
-//! is compared with that of a model which knows nothing of windows and lives.
+//! Exactly-once application: a proposal that is in the log several times takes effect only at its
+//! first index. The registry is compared with a model that has no deduplication window.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::consensus::raft::group_config::GroupConfig;
 use crate::consensus::sim::disk::{CHANGE, SimRaftDisk};
 use crate::wire::consensus::{ConsensusCommand, RequestId};
 
-/// Compares a node's functions with what the log says, read by the model.
+/// Compares a node's functions with those that the model derives from the log.
 pub fn check(
     log: &CommittedLog,
     groups: &BTreeMap<u64, GroupConfig>,
@@ -27,8 +27,8 @@ pub fn check(
     Err(format!("the registry is {found:?}, and the log says {model:?}"))
 }
 
-/// Members that were removed propose in vain; who they are is read from a state of its own, which
-/// went through the whole log without snapshots and restarts.
+/// Proposals of removed members have no effect. Membership comes from a separate state machine,
+/// which replays the whole log without snapshots or restarts.
 fn model(
     log: &CommittedLog,
     groups: &BTreeMap<u64, GroupConfig>,

@@ -1,4 +1,5 @@
-//! What one node applied at an index, every node applies at that index, for ever.
+//! State machine safety: once a node has applied an entry at an index, no node ever applies a
+//! different entry there.
 
 use std::collections::BTreeMap;
 
@@ -15,22 +16,20 @@ pub struct CommittedLog {
 }
 
 impl CommittedLog {
-    /// All that was applied anywhere, in order; an entry without data is a leader's first.
+    /// Every entry that any node has applied, in order. An empty one is a new leader's first entry.
     pub fn entries(&self) -> impl Iterator<Item = (u64, &Bytes)> {
         self.entries.iter().map(|(index, (_, data))| (*index, data))
     }
 
-    /// The data of an entry.
     pub fn entry(&self, index: u64) -> Option<&Bytes> {
         self.entries.get(&index).map(|(_, data)| data)
     }
 
-    /// A process that starts again applies again.
+    /// A restarted process applies its entries again.
     pub fn killed(&mut self, id: NodeId) {
         self.seen.remove(&id);
     }
 
-    /// After each step of a node.
     pub fn stepped(&mut self, id: NodeId, applied: u64, disk: &SimRaftDisk) -> Result<(), String> {
         let seen = self.seen.entry(id).or_default();
         let low = *seen + 1;
@@ -38,7 +37,8 @@ impl CommittedLog {
         if low > applied {
             return Ok(());
         }
-        // What came by snapshot is in no history; `registries_equal` compares it.
+        // Entries covered by a received snapshot are not in the history; `registries_equal` checks
+        // them.
         for (index, found) in disk.history(low, applied) {
             let first = self.entries.entry(index).or_insert_with(|| found.clone());
             if *first != found {

@@ -1,12 +1,11 @@
-//! After healing the group is what the rules ask for: all members are in it, as many vote as
-//! should, and each of them is up and stays.
+//! After healing, the Raft configuration contains all members and has the target number of voters,
+//! none of which is down or draining.
 
 use crate::consensus::core::ConsensusCore;
 use crate::consensus::membership::voters::wanted;
 use crate::consensus::sim::disk::SimRaftDisk;
 use crate::id::NodeId;
 
-/// Looks at one node's state.
 pub fn check(core: &ConsensusCore<SimRaftDisk>) -> Result<(), String> {
     let (conf, members) = (core.machine().conf(), core.machine().members());
     let all: Vec<NodeId> = members.all().keys().copied().collect();

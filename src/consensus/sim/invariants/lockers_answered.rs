@@ -1,4 +1,4 @@
-//! Whoever asks for a lock is answered once, and at the end nothing is left.
+//! Every lock request gets exactly one response, and no lock remains after all calls complete.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use crate::consensus::locks::request::LockNews;
 use crate::consensus::sim::disk::SimRaftDisk;
 use crate::id::NodeId;
 
-/// Who waits for an answer.
+/// The requests that are waiting for a response.
 #[derive(Default)]
 pub struct LockerAnswers {
     open: BTreeSet<(NodeId, u64)>,
@@ -15,18 +15,16 @@ pub struct LockerAnswers {
 }
 
 impl LockerAnswers {
-    /// Somebody asks.
     pub fn asked(&mut self, id: NodeId, ticket: u64) {
         self.open.insert((id, ticket));
     }
 
-    /// Somebody does not want an answer any more; it may come.
+    /// A withdrawn request may still get a response.
     pub fn given_up(&mut self, id: NodeId, ticket: u64) {
         self.open.remove(&(id, ticket));
         self.given_up.insert((id, ticket));
     }
 
-    /// A node was told something.
     pub fn told(&mut self, id: NodeId, told: &LockNews) -> Result<(), String> {
         let LockNews::Answer { ticket, .. } = told else {
             if let LockNews::Done(ticket) = told {
@@ -41,13 +39,12 @@ impl LockerAnswers {
         Ok(())
     }
 
-    /// A node's process was killed, and all who waited with it.
     pub fn killed(&mut self, id: NodeId) {
         self.open.retain(|(node, _)| *node != id);
         self.given_up.retain(|(node, _)| *node != id);
     }
 
-    /// All calls have ended since long.
+    /// Checks that nothing remains, well after all calls have completed.
     pub fn all(&self, cores: &[&ConsensusCore<SimRaftDisk>]) -> Result<(), String> {
         if let Some((id, ticket)) = self.open.first() {
             return Err(format!("request {ticket} of {id} was never answered"));

@@ -1,7 +1,8 @@
-//! No two calls believe that they have the same lock, but for readers; of later holders the tokens
-//! are higher. A call believes so from the answer until it releases the lock or ends, or its node's
-//! session is over by the node's own clock. A node whose removal was asked for does not count: it is
-//! out at once, whatever it believes, and owners of keys refuse its tokens.
+//! Mutual exclusion: two calls believe that they hold the same lock only if both are readers.
+//!
+//! A call believes so from the grant until it releases the lock or completes, or until its node's
+//! lease expires by that node's clock. A node whose removal was requested is exempt: it loses its
+//! locks immediately, and the primaries of the keys reject its tokens.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -12,14 +13,13 @@ use crate::id::{CallId, NodeId};
 use crate::wire::locks::{FencingToken, LockMode};
 use crate::wire::shards::StateKey;
 
-/// Who believes what.
+/// The locks that calls believe they hold.
 #[derive(Default)]
 pub struct LockExclusion {
     held: BTreeMap<(StateKey, NodeId, CallId), (LockMode, FencingToken)>,
 }
 
 impl LockExclusion {
-    /// A node was told something.
     pub fn told(
         &mut self,
         id: NodeId,
@@ -57,17 +57,14 @@ impl LockExclusion {
         Ok(())
     }
 
-    /// A call released a lock.
     pub fn released(&mut self, id: NodeId, call: CallId, key: &StateKey) {
         self.held.remove(&(key.clone(), id, call));
     }
 
-    /// A call has ended.
     pub fn ended(&mut self, id: NodeId, call: CallId) {
         self.held.retain(|(_, node, of), _| (*node, *of) != (id, call));
     }
 
-    /// A node's process was killed.
     pub fn killed(&mut self, id: NodeId) {
         self.held.retain(|(_, node, _), _| *node != id);
     }

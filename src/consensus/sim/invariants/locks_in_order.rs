@@ -1,5 +1,5 @@
-//! Locks are granted in the order of the line, to a writer alone or to readers together, with
-//! tokens that grow; none outlives its session; nobody in line waits for ever.
+//! Locks are granted in FIFO order, to one writer or to several readers, with increasing tokens. No
+//! lock outlives its session, and no queued request is deadlocked.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::id::NodeId;
 use crate::wire::locks::{FencingToken, LockMode};
 use crate::wire::shards::StateKey;
 
-/// The locks as each node had them last, and the highest token of each key that it saw.
+/// Each node's lock table after its last step, and the highest token that it saw for each key.
 #[derive(Default)]
 pub struct LockQueues {
     seen: BTreeMap<NodeId, (u64, BTreeMap<Arc<StateKey>, HeldLock>)>,
@@ -18,7 +18,6 @@ pub struct LockQueues {
 }
 
 impl LockQueues {
-    /// After each step of a node.
     pub fn stepped(&mut self, id: NodeId, machine: &StateMachine) -> Result<(), String> {
         let before = self.seen.entry(id).or_default();
         if before.0 == machine.applied() {
@@ -38,7 +37,7 @@ impl LockQueues {
             let same = before.1.get(&lock.key).is_some_and(|old| {
                 lock.holders.iter().all(|(holder, _)| old.holders.contains_key(holder))
             });
-            // Of readers the newest may have left.
+            // The most recent of several readers may have released the lock.
             let grew = newest > known || (newest == known && mode == lock.mode) || same;
             if !grew {
                 return Err(format!("token {newest} of {} came after {known}", lock.key));
@@ -64,7 +63,7 @@ fn check(lock: &LockSnapshot, machine: &StateMachine) -> Result<(), String> {
         lock.holders.iter().map(|(_, token)| *token).max(),
         lock.holders.iter().map(|(_, token)| *token).min(),
     ) else {
-        return Err(format!("a line for {key}, which nobody holds"));
+        return Err(format!("{key} has a queue but no holder"));
     };
     if newest > machine.applied() || oldest == 0 {
         return Err(format!("{key} has tokens {oldest} to {newest}"));
@@ -72,7 +71,7 @@ fn check(lock: &LockSnapshot, machine: &StateMachine) -> Result<(), String> {
     if let Some((_, first)) = lock.waiters.first()
         && (*first, lock.mode) == (LockMode::Read, LockMode::Read)
     {
-        return Err(format!("a reader waits for {key}, and nothing is in its way"));
+        return Err(format!("a reader waits for {key}, although it could be granted"));
     }
     let all = lock.holders.iter().map(|(holder, _)| holder);
     for holder in all.chain(lock.waiters.iter().map(|(holder, _)| holder)) {
@@ -83,13 +82,13 @@ fn check(lock: &LockSnapshot, machine: &StateMachine) -> Result<(), String> {
     }
     for (holder, _) in &lock.waiters {
         if machine.locks().is_stuck(*holder) {
-            return Err(format!("{holder:?} waits for {key} for ever"));
+            return Err(format!("{holder:?} is deadlocked on {key}"));
         }
     }
     Ok(())
 }
 
-/// While somebody still stands where it stood, only those that stood before it got anything.
+/// Checks that no call overtook the first request that is still queued.
 fn in_order(key: &StateKey, old: &HeldLock, now: &HeldLock) -> Result<(), String> {
     let stays = old.line.keys().find(|number| now.line.contains_key(number));
     let Some(first) = stays else { return Ok(()) };

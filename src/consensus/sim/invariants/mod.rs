@@ -1,4 +1,4 @@
-//! What must hold, whatever happens. One file per property.
+//! The properties that every run must satisfy, one per file.
 
 mod acknowledged_in_order;
 mod applied_once;
@@ -20,7 +20,6 @@ use super::world::SimRaftNode;
 use crate::consensus::raft::group_config::GroupConfig;
 use crate::id::NodeId;
 
-/// All of them.
 #[derive(Default)]
 pub struct ConsensusInvariants {
     pub order: acknowledged_in_order::AcknowledgedOrder,
@@ -35,7 +34,6 @@ pub struct ConsensusInvariants {
 }
 
 impl ConsensusInvariants {
-    /// After each step of a node.
     pub fn stepped(&mut self, id: NodeId, node: &SimRaftNode) -> Result<(), String> {
         let Some(core) = &node.core else { return Ok(()) };
         self.leaders.stepped(id, core)?;
@@ -44,7 +42,7 @@ impl ConsensusInvariants {
         self.log.stepped(id, core.machine().applied(), &node.disk)
     }
 
-    /// A node applied a change of the group.
+    /// Checks a configuration change that a node has applied.
     pub fn grouped(
         &mut self,
         index: u64,
@@ -59,7 +57,6 @@ impl ConsensusInvariants {
         self.groups.changed(index, conf)
     }
 
-    /// A node's process was killed.
     pub fn killed(&mut self, id: NodeId) {
         self.log.killed(id);
         self.order.killed(id);
@@ -68,7 +65,7 @@ impl ConsensusInvariants {
         self.lines.killed(id);
     }
 
-    /// All faults are over since long.
+    /// Checks liveness and convergence, well after all faults were healed.
     pub fn healed(&self, nodes: &BTreeMap<NodeId, SimRaftNode>) -> Result<(), String> {
         let cores: Vec<_> = nodes.values().filter_map(|node| node.core.as_ref()).collect();
         registries_equal::check(&cores)?;

@@ -1,4 +1,4 @@
-//! The cluster ends no session while its node believes it live.
+//! The cluster never ends a session while its node still considers it live.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -13,7 +13,7 @@ use crate::wire::consensus::SessionId;
 pub struct EndedSessions(BTreeSet<SessionId>);
 
 impl EndedSessions {
-    /// A node applied these changes; the first that applies an end is looked at.
+    /// Checks each ended session when the first node applies its end.
     pub fn changed(
         &mut self,
         changes: &[MachineChange],
@@ -26,12 +26,12 @@ impl EndedSessions {
                 continue;
             }
             let Some(node) = nodes.get(&id.node) else { continue };
-            // A process that was killed believes nothing.
+            // The process that held the session has been killed.
             if node.incarnation() != id.incarnation {
                 continue;
             }
             if node.believed.is_some_and(|until| until > clocks[&id.node]) {
-                return Err(format!("{id:?} was ended, and its node believes it live"));
+                return Err(format!("{id:?} was ended, but its node still considers it live"));
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! In each term at most one member leads.
+//! Election safety: each term has at most one leader.
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,10 @@ use crate::consensus::core::ConsensusCore;
 use crate::consensus::sim::disk::SimRaftDisk;
 use crate::id::NodeId;
 
-/// Who led when.
 #[derive(Default)]
 pub struct TermLeaders(BTreeMap<u64, NodeId>);
 
 impl TermLeaders {
-    /// After each step of a node.
     pub fn stepped(&mut self, id: NodeId, core: &ConsensusCore<SimRaftDisk>) -> Result<(), String> {
         if !core.raft().leads() {
             return Ok(());

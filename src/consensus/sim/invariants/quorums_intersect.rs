@@ -1,22 +1,21 @@
-//! Every node goes through the same configurations, and no two majorities of successive ones are
-//! disjoint: a change never makes two groups that could each decide alone.
+//! All nodes apply the same sequence of configurations, and the quorums of successive
+//! configurations intersect, so that a change never allows a split brain.
 
 use std::collections::BTreeMap;
 
 use crate::consensus::raft::group_config::GroupConfig;
 use crate::id::NodeId;
 
-/// The configurations, by the log index that brought them.
+/// The configurations, by the log index at which they took effect.
 #[derive(Default)]
 pub struct GroupHistory(BTreeMap<u64, GroupConfig>);
 
 impl GroupHistory {
-    /// All of them.
     pub fn all(&self) -> &BTreeMap<u64, GroupConfig> {
         &self.0
     }
 
-    /// The one that every group begins with.
+    /// Records the initial configuration.
     pub fn begin(&mut self, conf: GroupConfig) {
         self.0.insert(1, conf);
     }
@@ -41,7 +40,7 @@ impl GroupHistory {
     }
 }
 
-/// A majority of `a` that shares nobody with some majority of `b`.
+/// A quorum of `a` that is disjoint from some quorum of `b`.
 fn disjoint(a: &GroupConfig, b: &GroupConfig) -> Option<Vec<NodeId>> {
     let mut all: Vec<NodeId> =
         a.all().chain(b.all()).filter(|n| a.votes(*n) || b.votes(*n)).collect();

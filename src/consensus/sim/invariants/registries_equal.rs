@@ -1,9 +1,8 @@
-//! After healing all nodes have applied the same, and hold the same state.
+//! After healing, all nodes have applied the same index and have the same state.
 
 use crate::consensus::core::ConsensusCore;
 use crate::consensus::sim::disk::SimRaftDisk;
 
-/// Compares all nodes.
 pub fn check(cores: &[&ConsensusCore<SimRaftDisk>]) -> Result<(), String> {
     for pair in cores.windows(2) {
         let (a, b) = (pair[0].machine(), pair[1].machine());

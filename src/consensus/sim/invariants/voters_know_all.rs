@@ -1,5 +1,5 @@
-//! Nobody is made a voter who does not have what was committed: a group whose new voters are
-//! empty cannot decide until they have caught up. Nobody who lost its log takes part again.
+//! A node is promoted to voter only when it has nearly all committed entries, because a group whose
+//! new voters have empty logs cannot commit until they catch up.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use crate::consensus::raft::group_config::GroupConfig;
 use crate::consensus::sim::world::SimRaftNode;
 use crate::id::NodeId;
 
-/// Entries that a new voter may be behind.
+/// Maximum number of entries by which a new voter may lag.
 const BEHIND: u64 = 512;
 
-/// A change of the group was applied first at this index.
+/// Checks a configuration change when the first node applies it.
 pub fn changed(
     index: u64,
     before: Option<&GroupConfig>,

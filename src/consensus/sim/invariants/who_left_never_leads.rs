@@ -1,4 +1,4 @@
-//! A node that the group let go never leads in a later term.
+//! A node that has left the group never becomes the leader of a later term.
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,11 @@ use crate::consensus::core::ConsensusCore;
 use crate::consensus::sim::disk::SimRaftDisk;
 use crate::id::NodeId;
 
-/// In which term each node was out.
+/// The term in which each node was first seen to have left.
 #[derive(Default)]
 pub struct RemovedNodes(BTreeMap<NodeId, u64>);
 
 impl RemovedNodes {
-    /// After each step of a node.
     pub fn stepped(&mut self, id: NodeId, core: &ConsensusCore<SimRaftDisk>) -> Result<(), String> {
         let (machine, term) = (core.machine(), core.raft().term());
         let out =
@@ -23,7 +22,7 @@ impl RemovedNodes {
         }
         match self.0.get(&id) {
             Some(since) if core.raft().leads() && term > *since => {
-                Err(format!("{id} was out in term {since}, and leads in term {term}"))
+                Err(format!("{id} was removed in term {since}, but leads in term {term}"))
             }
             _ => Ok(()),
         }
