@@ -1,65 +1,63 @@
-//! Blobs between nodes. A blob moves on a bulk stream that begins with a [`BlobBulk`]:
+//! Blob transfers between nodes. Each uses a bulk stream that begins with a [`BlobBulk`]:
 //!
-//! | asking node | answering node |
+//! | requester | responder |
 //! |---|---|
-//! | `Fetch(hash)` | `Found(len)`, or `NotFound` or `Refused` and the end |
-//! | `Go` | the bytes |
+//! | `Fetch(hash)` | `Found(len)`; or `NotFound` or `Rejected`, which end the stream |
+//! | `Proceed` | the data |
 //!
-//! | asking node | answering node |
+//! | requester | responder |
 //! |---|---|
-//! | `Store(hash, len)` | `Go`, or `Refused` or `Full` and the end |
-//! | the bytes | `Stored`, `Refused` or `Full` |
+//! | `Store(hash, len)` | `Proceed`; or `Rejected` or `Full`, which end the stream |
+//! | the data | `Stored`, `Rejected` or `Full` |
 //!
-//! Bytes move only after the receiver's `Go`: those that wait unread for room would use up the
-//! flow control of the whole connection, and stop everything else on it.
+//! Data is sent only after the receiver's `Proceed`. Otherwise, data that the receiver has no
+//! capacity to read would exhaust the connection's flow control window and stall its other streams.
 //!
-//! A [`BulkReply`] is framed by its length (u32, little endian), at most [`MAX_REPLY`].
+//! A [`BulkReply`] is prefixed with its length as a little-endian `u32`, at most [`MAX_REPLY`].
 
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::id::BlobHash;
 
-/// Most hashes in one [`HaveBlobs`], so that question and answer stay far below
-/// [`MAX_HEAD`](super::MAX_HEAD).
+/// Maximum number of hashes in one [`HaveBlobs`], which keeps the request and the response well
+/// below [`MAX_ARCHIVE_BYTES`](super::MAX_ARCHIVE_BYTES).
 pub const MAX_HAVE: usize = 1024;
-/// Largest archive of a [`BulkReply`], in bytes. Checked before allocation.
+/// Maximum size of an encoded [`BulkReply`], in bytes. It is checked before allocation.
 pub const MAX_REPLY: usize = 1024;
-/// Longest text in [`BulkReply::Refused`], in bytes, so that the reply fits [`MAX_REPLY`].
+/// Maximum length of a reason in a [`BulkReply`], in bytes, so that it fits into [`MAX_REPLY`].
 pub const MAX_REASON: usize = 512;
 
-/// What a bulk stream is opened for.
+/// The request that opens a bulk stream.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BlobBulk {
-    /// Send me this blob.
     Fetch(BlobHash),
-    /// Keep this blob, which has this many bytes.
+    /// Stores a blob of this size.
     Store(BlobHash, u64),
 }
 
-/// What is said on a bulk stream after its [`BlobBulk`].
+/// A control message on a bulk stream, after its [`BlobBulk`].
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum BulkReply {
-    /// I have it, and it has this many bytes.
+    /// The blob exists and has this size.
     Found(u64),
-    /// There is room for the bytes: send them.
+    /// The receiver is ready for the data.
     Go,
-    /// I do not have it.
     NotFound,
-    /// It is on my disk to stay.
+    /// The blob is durable on the receiver's disk.
     Stored,
-    /// I could not do it, and why: at most [`MAX_REASON`] bytes.
+    /// The request failed for this reason.
     Refused(String),
-    /// My disk has no room for it: at most [`MAX_REASON`] bytes on how much there is.
+    /// The receiver's disk has too little free space; the text says how much.
     Full(String),
 }
 
 impl BulkReply {
-    /// A refusal, its reason cut to [`MAX_REASON`] bytes.
+    /// A `Rejected` reply, with the reason truncated to [`MAX_REASON`] bytes.
     pub fn refused(reason: impl Into<String>) -> Self {
         Self::Refused(cut(reason.into()))
     }
 
-    /// A refusal for want of room, its reason cut to [`MAX_REASON`] bytes.
+    /// A `Full` reply, with the reason truncated to [`MAX_REASON`] bytes.
     pub fn full(reason: impl Into<String>) -> Self {
         Self::Full(cut(reason.into()))
     }
@@ -76,11 +74,11 @@ fn cut(mut reason: String) -> String {
     reason
 }
 
-/// Which of these blobs do you lack? At most [`MAX_HAVE`]; answered by [`LackingBlobs`].
+/// Queries which of up to [`MAX_HAVE_HASHES`] blobs a node lacks. The response is [`MissingBlobs`].
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct HaveBlobs(pub Vec<BlobHash>);
 
-/// Those of a [`HaveBlobs`] that the answering node lacks.
+/// The blobs of a [`HaveBlobs`] that the responding node lacks.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct LackingBlobs(pub Vec<BlobHash>);
 

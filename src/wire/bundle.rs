@@ -1,4 +1,5 @@
-//! Files that go with a job, and those that come back: a line that says so, then a tar archive.
+//! Bundles, which carry a job's input and output files: a magic line followed by a tar archive.
+//! Members with reserved names carry metadata instead of files.
 
 use std::collections::HashMap;
 
@@ -6,49 +7,49 @@ use bytes::Bytes;
 
 use super::tar::{self, TarError, TarKind, TarMember, TarPiece, TarReader};
 
-/// What a bundle begins with.
 pub const MAGIC: &[u8] = b"faasm-files 1\n";
-/// The member that is not a file: what rank 0 reads as stdin. It goes last: other ranks get what is
-/// before it.
+/// Reserved member: the stdin of rank 0. It comes last, because other ranks get only what precedes
+/// it.
 pub const STDIN: &str = ".stdin";
-/// The member that is not a file either: what `getenv` tells ranks, each as `NAME=value` with a
-/// NUL.
+/// Reserved member: the environment of the ranks, as NUL-terminated `NAME=value` entries.
 pub const ENVIRONMENT: &str = ".environment";
-/// The member that is not a file of those that come back: the paths of files for which there was no
-/// room, a line each.
+/// Reserved member of the output: the files that were omitted because of the size limit, one per
+/// line.
 pub const LEFT_OUT: &str = ".left-out";
-/// The member that says in which folder of the user's machine the ranks work: its whole path, then
-/// the whole paths outside of it that the command line names, each with a NUL.
+/// Reserved member: the absolute path of the client's working directory, followed by the absolute
+/// paths outside it that the command line names. Each is NUL-terminated.
 pub const HOME: &str = ".faasm/home";
-/// What the whole path of a file begins with that is outside of that folder, instead of its slash.
+/// Replaces the leading slash in the absolute path of a file outside the working directory.
 pub const OUTSIDE: &str = ".faasm/outside/";
-/// Files that go with the job whose bytes are sent when a rank reads them: see [`LateFile`].
+/// Reserved member: the input files that are uploaded only when a rank reads them; see
+/// [`LazyBundleFile`].
 pub const LATE: &str = ".faasm/late";
-/// Of what comes back: the paths that came with the job and that ranks removed, each with a NUL.
+/// Reserved member of the output: the NUL-terminated paths of the input files that ranks removed.
 pub const REMOVED: &str = ".faasm/removed";
-/// Of what comes back: the output that rank 0 made by itself, beside files. Who wants both, and to
-/// hear of what was removed, sends an empty one.
+/// Reserved member of the output: the call output of rank 0. A client sends an empty one to request
+/// this member and [`REMOVED`] together with the files.
 pub const OUTPUT: &str = ".faasm/output";
-/// Least and most bytes of [`LEFT_OUT`], with its head.
+/// Minimum and maximum space reserved for [`OMITTED`], including its header, in bytes.
 const LEFT_OUT_ROOM: (u64, u64) = (16 << 10, 1 << 20);
-/// Most bytes of an environment.
+/// Maximum size of the environment, in bytes.
 pub const MAX_ENVIRONMENT: usize = 64 << 10;
-/// What a file takes in an archive beside its content and a long name, at most.
+/// Upper bound on a member's header and padding, in bytes, unless it has a long name.
 pub const COST: u64 = 2 * BLOCK as u64;
-/// Most files of a bundle: of several ranks that each write thousands.
+/// Maximum number of files in a bundle. It allows for several ranks that each write thousands.
 pub const MAX_FILES: usize = 250_000;
-/// Most files that go with a job.
+/// Maximum number of input files of a job.
 pub const MAX_GIVEN: usize = 200_000;
-/// Longest path of a file, in bytes.
+/// Maximum length of a path, in bytes.
 pub const MAX_PATH: usize = 1024;
-/// Longest target of a symbolic link, in bytes, as in a tree of files.
+/// Maximum length of a symbolic link's target, in bytes, as in a file tree.
 const MAX_TARGET: usize = 4_096;
-/// Most bytes by which holes and hard links may expand a bundle, whose files are held in memory.
+/// Maximum number of bytes by which holes and hard links may expand a bundle, whose files are held
+/// in memory.
 const MAX_EXPANSION: u64 = 64 << 20;
 const BLOCK: usize = tar_core::HEADER_SIZE;
 
-/// A path without `.` and doubled slashes, `..` resolved; never above the root. `None` when it is
-/// too long or no text of a path.
+/// Removes `.` and repeated slashes from a path, and resolves `..` without going above the root.
+/// Returns `None` if the path is too long or contains a NUL.
 pub fn normal(path: &str) -> Option<String> {
     if path.len() > MAX_PATH || path.contains('\0') {
         return None;
@@ -66,63 +67,60 @@ pub fn normal(path: &str) -> Option<String> {
     Some(parts.join("/"))
 }
 
-/// Who may do what with a file of which nothing is said.
+/// The permissions of a file for which none are given.
 pub const MODE: u32 = 0o644;
 
-/// A member of an archive.
+/// A file, directory or symbolic link in a bundle.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BundleMember {
-    /// Its path; that of a folder ends with a slash.
+    /// The path of a directory ends with a slash.
     pub path: String,
-    /// What is in it.
     pub content: Bytes,
-    /// Who may do what, as in POSIX.
+    /// POSIX permission bits.
     pub mode: u32,
-    /// Where it leads, if it is a symbolic link.
+    /// The target, if this is a symbolic link.
     pub target: Option<String>,
 }
 
-/// Adds a file to an archive that is being made, or a folder, whose path ends with a slash.
+/// Appends a file, or a directory if the path ends with a slash.
 pub fn append(archive: &mut Vec<u8>, path: &str, content: &[u8]) {
     append_with(archive, path, content, MODE);
 }
 
-/// The same, with who may do what.
+/// Like [`append`], with explicit permissions.
 pub fn append_with(archive: &mut Vec<u8>, path: &str, content: &[u8], mode: u32) {
     let kind = if path.ends_with('/') { TarKind::Folder } else { TarKind::File };
     member(archive, path, (kind, mode), content);
 }
 
-/// Adds a symbolic link. Older readers pass over it.
+/// Appends a symbolic link. Older readers skip it.
 pub fn append_link(archive: &mut Vec<u8>, path: &str, target: &str) {
     member(archive, path, (TarKind::Link(target.to_owned()), 0o777), b"");
 }
 
-/// A file that goes with a job, but for its bytes.
+/// The metadata of an input file that is uploaded lazily.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LateFile {
-    /// Its path, as those of other members.
     pub path: String,
-    /// How long it is.
     pub size: u64,
-    /// Who may do what.
     pub mode: u32,
 }
 
-/// What the last one in [`LATE`] is if short files come together, as [`LatePacks`](super::late::LatePacks) says. No
-/// file can be so long: older nodes pass over it, and ask for each file by itself.
+/// The last entry of [`LAZY_FILES`] if small files are packed by
+/// [`LazyFilePacker`](crate::wire::late::LazyFilePacker). Its size is impossible, so older nodes
+/// skip it and request each file separately.
 pub fn together() -> LateFile {
     LateFile { path: ".faasm/together".to_owned(), size: u64::MAX, mode: 0 }
 }
 
-/// What [`LATE`] says of files: of each the size, the mode in octal digits and the path, with a NUL.
+/// Encodes [`LAZY_FILES`]: for each file its size, octal mode and path, terminated by a NUL.
 pub fn late(files: &[LateFile]) -> Vec<u8> {
     let texts: Vec<_> =
         files.iter().map(|file| format!("{} {:o} {}", file.size, file.mode, file.path)).collect();
     with_nuls(texts.iter().map(String::as_str))
 }
 
-/// The other way round; `None` if it is not so.
+/// Decodes [`LAZY_FILES`], or returns `None` if it is malformed.
 pub fn late_files(content: &[u8]) -> Option<Vec<LateFile>> {
     let read = |text: &str| {
         let mut parts = text.splitn(3, ' ');
@@ -134,30 +132,30 @@ pub fn late_files(content: &[u8]) -> Option<Vec<LateFile>> {
     texts(content).map(read).collect()
 }
 
-/// The texts of an environment, those that are none left out.
+/// Decodes [`ENVIRONMENT`], skipping invalid entries.
 pub fn environment(content: &[u8]) -> Vec<String> {
-    let content = content.get(..content.len().min(MAX_ENVIRONMENT)).unwrap_or_default();
+    let content = &content[..content.len().min(MAX_ENVIRONMENT)];
     let texts = content.split(|byte| *byte == 0).filter_map(|text| std::str::from_utf8(text).ok());
     texts.filter(|text| text.find('=').is_some_and(|at| at > 0)).map(str::to_owned).collect()
 }
 
-/// Texts of which each ends with a NUL, as in [`HOME`] and [`REMOVED`].
+/// Decodes NUL-terminated strings, as in [`WORKING_DIRECTORY`] and [`REMOVED`].
 pub fn texts(content: &[u8]) -> impl Iterator<Item = &str> {
     let texts = content.split(|byte| *byte == 0).filter_map(|text| std::str::from_utf8(text).ok());
     texts.filter(|text| !text.is_empty())
 }
 
-/// The other way round.
+/// Encodes strings with a NUL after each.
 pub fn with_nuls<'t>(texts: impl IntoIterator<Item = &'t str>) -> Vec<u8> {
     texts.into_iter().flat_map(|text| text.bytes().chain([0])).collect()
 }
 
-/// How many bytes are kept free for [`LEFT_OUT`] in an archive that may have `most`.
+/// The space to reserve for [`OMITTED`] in an archive of at most `max` bytes.
 pub fn left_out_room(most: u64) -> u64 {
     (most / 16).clamp(LEFT_OUT_ROOM.0, LEFT_OUT_ROOM.1)
 }
 
-/// What [`LEFT_OUT`] says of these files: as many as fit into the room, then that there are more.
+/// Encodes [`OMITTED`]: as many paths as fit into `capacity`, followed by a count of the rest.
 pub fn left_out(paths: &[impl AsRef<str>], room: u64) -> Vec<u8> {
     let room = usize::try_from(room).unwrap_or(usize::MAX);
     let mut text = String::new();
@@ -172,7 +170,7 @@ pub fn left_out(paths: &[impl AsRef<str>], room: u64) -> Vec<u8> {
     text.into_bytes()
 }
 
-/// Ends an archive.
+/// Appends the end-of-archive marker.
 pub fn finish(archive: &mut Vec<u8>) {
     archive.extend_from_slice(&tar::END);
 }
@@ -185,17 +183,18 @@ fn member(archive: &mut Vec<u8>, path: &str, (kind, mode): (TarKind, u32), conte
     archive.resize(archive.len() + tar::padding(size), 0);
 }
 
-/// The files of a bundle by their paths, as views of it; what is wrong with it, else. Folders are
-/// among them, by paths that end with a slash; what is neither is passed over.
+/// The paths and contents of a bundle's files and directories, without symbolic links. The path of
+/// a directory ends with a slash.
 pub fn files(bundle: &Bytes) -> Result<Vec<(String, Bytes)>, &'static str> {
     let files = members(bundle)?.into_iter().filter(|member| member.target.is_none());
     Ok(files.map(|member| (member.path, member.content)).collect())
 }
 
-/// The files, folders and symbolic links of a bundle. A hard link becomes a copy. As in tar, the last member with a
-/// path counts, except for the members that are not files, which a user's file must not replace.
+/// The files, directories and symbolic links of a bundle. A hard link becomes a copy. As in tar,
+/// the last member with a path wins, except for reserved members, which a user's file must not
+/// replace.
 pub fn members(bundle: &Bytes) -> Result<Vec<BundleMember>, &'static str> {
-    let archive = bundle.strip_prefix(MAGIC).ok_or("it does not begin as a bundle does")?;
+    let archive = bundle.strip_prefix(MAGIC).ok_or("the bundle header is missing")?;
     let mut reader = TarReader::default();
     reader.take(bundle.slice_ref(archive));
     reader.close();
@@ -203,10 +202,11 @@ pub fn members(bundle: &Bytes) -> Result<Vec<BundleMember>, &'static str> {
     let mut expansion = MAX_EXPANSION;
     while let Some(TarPiece::Member(member)) = next_piece(&mut reader)? {
         let content = content(&mut reader, member.size, &mut expansion)?;
-        let mut path = normal(&member.path).ok_or("a path is longer than 1,024 bytes")?;
+        let mut path =
+            normal(&member.path).ok_or("a path is longer than 1,024 bytes or contains a NUL")?;
         let (content, mode, target) = match member.kind {
             TarKind::Special => continue,
-            // The root is there.
+            // The root always exists.
             TarKind::Folder if path.is_empty() => continue,
             _ if path.is_empty() => return Err("a file has an empty path"),
             TarKind::Folder => {
@@ -220,7 +220,8 @@ pub fn members(bundle: &Bytes) -> Result<Vec<BundleMember>, &'static str> {
             TarKind::Link(target) => (content, member.mode, Some(target)),
             TarKind::HardLink(target) => {
                 let earlier = normal(&target).and_then(|target| found.get(*index.get(&target)?));
-                let earlier = earlier.ok_or("the target of a hard link is not in it")?;
+                let earlier =
+                    earlier.ok_or("the target of a hard link is missing from the archive")?;
                 if earlier.path != path {
                     expand(&mut expansion, earlier.content.len() as u64)?;
                 }
@@ -238,7 +239,7 @@ pub fn members(bundle: &Bytes) -> Result<Vec<BundleMember>, &'static str> {
             }
         }
         if found.len() > MAX_FILES {
-            return Err("it has too many files");
+            return Err("the archive has too many files");
         }
     }
     Ok(found)
@@ -249,9 +250,9 @@ fn next_piece(reader: &mut TarReader) -> Result<Option<TarPiece>, &'static str> 
     match reader.next_piece() {
         Ok(piece) => Ok(piece),
         Err(TarError::MissingEnd) => Ok(None),
-        Err(TarError::Truncated) => Err("it is cut short"),
-        Err(TarError::Compressed(_)) => Err("it is compressed; send a plain tar archive"),
-        Err(TarError::Damaged(_)) => Err("it is damaged or not a tar archive"),
+        Err(TarError::Truncated) => Err("the archive is truncated"),
+        Err(TarError::Compressed(_)) => Err("the archive is compressed; send a plain tar archive"),
+        Err(TarError::Damaged(_)) => Err("the archive is damaged or not a tar archive"),
         Err(TarError::NotUtf8(_)) => Err("a name is not valid UTF-8"),
     }
 }
@@ -267,19 +268,21 @@ fn content(reader: &mut TarReader, size: u64, expansion: &mut u64) -> Result<Byt
                 expand(expansion, len)?;
                 content.resize(content.len() + len as usize, 0);
             }
-            _ => return Err("it is cut short"),
+            _ => return Err("the archive is truncated"),
         }
     }
     Ok(content.into())
 }
 
 fn expand(left: &mut u64, len: u64) -> Result<(), &'static str> {
-    *left = left.checked_sub(len).ok_or("its holes and hard links amount to more than 64 MiB")?;
+    *left = left
+        .checked_sub(len)
+        .ok_or("holes and hard links expand the archive by more than 64 MiB")?;
     Ok(())
 }
 
-/// What of a bundle is not a file: what ranks are told, and for rank 0 its stdin. Bytes that are no bundle are
-/// for rank 0 alone.
+/// Strips a bundle down to the metadata that ranks need, and the stdin for rank 0. Input that is
+/// not a bundle goes only to rank 0.
 pub fn without_files(bundle: &Bytes, is_first: bool) -> Bytes {
     let Ok(members) = members(bundle) else {
         return if is_first { bundle.clone() } else { Bytes::new() };
@@ -301,12 +304,12 @@ mod tests {
 
     #[test]
     fn what_was_put_in_comes_out() {
-        let long = format!("{}/file", "folder".repeat(30));
+        let long = format!("{}/file", "subdir".repeat(30));
         let mut bundle = MAGIC.to_vec();
         for (path, content) in [("in.lj", &b"a"[..]), ("pots/./../x", &[7; 1000]), (&long, b"")] {
             append(&mut bundle, path, content);
         }
-        ["./", "./empty/"].into_iter().for_each(|folder| append(&mut bundle, folder, b""));
+        ["./", "./empty/"].into_iter().for_each(|dir| append(&mut bundle, dir, b""));
         finish(&mut bundle);
         let bundle = Bytes::from(bundle);
         let found = files(&bundle).unwrap();
@@ -324,7 +327,7 @@ mod tests {
         assert_eq!(files(&without_files(&typed, true)).unwrap().len(), 1);
         assert_eq!(files(&without_files(&typed, false)).unwrap().len(), 0);
         for end in (MAGIC.len() + 1..bundle.len()).step_by(97) {
-            // Whatever it gives, it ends.
+            // The result does not matter, as long as it terminates.
             let _ = files(&bundle.slice(..end));
         }
     }

@@ -1,5 +1,5 @@
-//! Calls between nodes. `StartCall` and what answers it travel on one ordered stream per pair of
-//! nodes; inputs and outputs are the bytes beside the message, or a bulk stream when larger than
+//! Messages about calls. `StartCall` and its responses travel on one ordered stream per pair of
+//! nodes. Inputs and outputs are the message's body, or use a bulk stream if they exceed
 //! [`INLINE_MAX`].
 
 use rkyv::{Archive, Deserialize, Serialize};
@@ -15,83 +15,74 @@ use crate::wire::records::{CallRow, ListRows};
 /// Inputs, outputs and logs up to this many bytes travel with the message.
 pub const INLINE_MAX: usize = 64 << 10;
 
-/// Where a call begins in its module.
+/// The entry point of a call in its module.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CallEntry {
-    /// `_start`, and so `main`.
+    /// `_start`, which calls `main`.
     Main,
     /// An entry of the function table, by index.
     Table(u32),
 }
 
-/// What all calls of a tree share.
+/// The context that all calls of a tree share.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct TreeContext {
-    /// The call at the root.
     pub root: CallId,
-    /// The node that answers for the root; when it is lost the tree ends.
+    /// The coordinator of the root call. The tree is aborted if that node is lost.
     pub home: NodeId,
-    /// Counts the homes of an accepted call; 0 for others.
+    /// The fencing token of a durable call, or 0 for other calls.
     pub term: u32,
-    /// Time the tree has left when the message was sent, in milliseconds.
+    /// The time until the tree's deadline when the message was sent, in milliseconds.
     pub left_ms: u64,
-    /// Calls above this one.
+    /// The number of ancestors of this call.
     pub depth: u32,
     /// W3C trace id of the tree.
     pub trace: u128,
-    /// The client's span above the root, from `traceparent`; 0 for none.
+    /// The client's span from `traceparent`, which is the parent of the root's span, or 0.
     pub caller_span: u64,
-    /// What the clock of the sender's functions showed, in nanoseconds since 1970. Older nodes count messages.
+    /// The sender's guest clock, in nanoseconds since 1970. Older nodes send a message counter.
     pub clock: u64,
 }
 
-/// A call to run on the receiver.
+/// A request to run a call on the receiver.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct StartCall {
-    /// Its id.
     pub call: CallId,
-    /// Which try this is.
     pub attempt: Attempt,
-    /// Its user.
     pub user: String,
-    /// Its function.
     pub name: String,
-    /// The registry version that the caller resolved, with the module's hash: a chained pointer
-    /// must run in the very module of its caller.
+    /// The function version that the caller resolved. It is sent with the module's hash, because a
+    /// chained function pointer is valid only in the caller's module.
     pub version: u64,
-    /// The module.
     pub wasm: BlobHash,
     /// The limits of that version.
     pub limits: FunctionLimits,
-    /// Bytes of input: those of the message's body. More than [`INLINE_MAX`] are fetched by the
-    /// receiver.
+    /// The size of the input. Up to [`INLINE_MAX`] bytes are the message's body; the receiver
+    /// fetches a larger input.
     pub input_len: u64,
-    /// Where it begins.
     pub entry: CallEntry,
-    /// What `main` is given after the function's name.
+    /// The arguments of `main`, after the function's name.
     pub args: Vec<String>,
-    /// Its tree.
     pub tree: TreeContext,
-    /// The calls between the root and this one, its parent last.
+    /// The calls between the root and this one, ending with its parent.
     pub above: Vec<CallId>,
-    /// Whether it may wait at the receiver when no slot is free.
+    /// Whether the call may queue on the receiver if no run permit is free.
     pub may_queue: bool,
-    /// Its seat, if it is a rank of an MPI job, and the ticket of the place that the receiver keeps
-    /// for it.
+    /// For a rank of an MPI job: its assignment, and the ticket of the instance permit that the
+    /// receiver has reserved for it.
     pub seat: Option<(RankSeat, u64)>,
 }
 
-/// What one node did for one function in a tree; the root's record sums these.
+/// The work that one node did for one function of a tree. The root's record aggregates these.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, PartialEq, Eq, Debug)]
 pub struct FunctionWork {
-    /// Where.
     #[serde(serialize_with = "as_text")]
     pub node: NodeId,
-    /// The function's name; pointer calls are `name@table-index`.
+    /// The function's name, or `name@table-index` for a call through a function pointer.
     pub function: String,
-    /// Calls that ended.
+    /// The number of completed calls.
     pub calls: u64,
-    /// Time between start and end, summed, in microseconds.
+    /// Their total run time, in microseconds.
     pub busy_us: u64,
 }
 
@@ -99,41 +90,36 @@ fn as_text<S: serde::Serializer>(node: &NodeId, s: S) -> Result<S::Ok, S::Error>
     s.collect_str(node)
 }
 
-/// Bytes that a call produced, or where they are.
+/// The location of a call's output or log.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PayloadRef {
-    /// With the message: so many bytes of its body, after those of the fields before.
+    /// This many bytes of the message's body, after those of the preceding fields.
     Inline(u64),
-    /// At the node that made them.
+    /// On the node that produced it.
     At(PayloadLocation),
-    /// With the record of an accepted call.
+    /// In the record of a durable call.
     Recorded(RecordedBytes),
 }
 
-/// Some of the bytes with the record of an accepted call.
+/// A byte range in the record of a durable call.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecordedBytes {
-    /// The first.
     pub from: u64,
-    /// Their number.
     pub len: u64,
 }
 
-/// Bytes that stayed where they were made.
+/// A payload that remains on the node that produced it.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PayloadLocation {
-    /// Which node.
     pub node: NodeId,
-    /// Its incarnation when they were made; a restarted node has them no more.
+    /// The payload is lost if the node has restarted since this incarnation.
     pub incarnation: Incarnation,
-    /// Which try of the call made them: another one on that node may have made others.
+    /// Distinguishes payloads of several attempts on the same node.
     pub attempt: Attempt,
-    /// Their number.
     pub len: u64,
 }
 
 impl PayloadRef {
-    /// How many bytes there are.
     pub fn len(&self) -> u64 {
         match self {
             Self::Inline(len) => *len,
@@ -142,136 +128,116 @@ impl PayloadRef {
         }
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
-/// When a call was where, in microseconds since 1970 by the clock of the node that ran it.
+/// The timestamps of a call, in microseconds since 1970 by the clock of the node that ran it.
 #[derive(
     Archive, Serialize, Deserialize, serde::Serialize, Clone, Copy, PartialEq, Eq, Debug, Default,
 )]
 pub struct CallTimes {
-    /// Accepted.
     pub accepted_us: u64,
-    /// Begun to run.
     pub started_us: u64,
-    /// Ended.
     pub ended_us: u64,
 }
 
-/// How a call ended. The message's body holds the inline output, then the inline log.
+/// The outcome of an attempt. The message's body has the inline output, then the inline log.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct CallDone {
-    /// The call.
     pub call: CallId,
-    /// The try that ended.
     pub attempt: Attempt,
-    /// The function's own result, or what stopped it.
+    /// The function's return value, or the error that stopped it.
     pub result: Result<u8, CallError>,
-    /// Its output.
     pub output: PayloadRef,
-    /// Its log.
     pub log: PayloadRef,
-    /// When.
     pub times: CallTimes,
-    /// What the call and its awaited descendants did where.
+    /// The work of the call and its awaited descendants, per node and function.
     pub work: Vec<FunctionWork>,
-    /// What the clock of the sender's functions showed, in nanoseconds since 1970. Older nodes count messages.
+    /// The sender's guest clock, in nanoseconds since 1970. Older nodes send a message counter.
     pub clock: u64,
-    /// What the sender can take now.
+    /// The sender's current capacity.
     pub room: RoomReport,
-    /// How it left its job, if it was a rank of one.
+    /// How the rank exited, if the call was a rank of a job.
     pub rank: Option<RankEnd>,
 }
 
-/// What a node can take at the moment, told with every reply.
+/// A node's current capacity, which is piggybacked on every response.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RoomReport {
-    /// Starts it can take at once.
+    /// The number of calls that it can start immediately.
     pub free_slots: u32,
-    /// Instances it can still hold.
+    /// The number of additional instances that it can hold.
     pub free_places: u32,
-    /// Calls that run now and do not wait.
+    /// Calls that are running and not blocked.
     pub running: u32,
-    /// Calls that have begun and not ended.
+    /// Calls that have started and not completed.
     pub live: u32,
 }
 
-/// What one node says to another about calls, in order.
+/// A one-way message about calls. Messages between two nodes are ordered.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum CallMessage {
-    /// Run this; the body is the input.
+    /// Starts a call. The body is its input.
     Start(StartCall),
-    /// It was taken: it has its place at the sender.
+    /// The sender has admitted the call and holds an instance permit for it.
     Accepted(CallId, Attempt, RoomReport),
-    /// It was not taken, for want of room or of a quorum.
+    /// The sender did not admit the call, for lack of capacity or of a quorum.
     Refused(CallId, Attempt, CallError, RoomReport),
-    /// It ended.
     Done(CallDone),
-    /// Stop this try of it, and those before, and all below it. It may overtake the start of that
-    /// try.
+    /// Cancels this attempt, all earlier ones, and their descendants. It may overtake the `Start`
+    /// of that attempt.
     Cancel(CallId, Attempt),
-    /// Stop every call of the tree with this root, of this term and those before.
+    /// Cancels every call of the tree with this root, up to and including this fencing token.
     CancelTree(CallId, u32),
-    /// Stop every call below this one, which need not live any more.
+    /// Cancels all descendants of this call, which may itself have completed.
     CancelBelow(CallId),
-    /// Keep this record; the body is the inline output, then the inline log.
+    /// Stores a copy of this record. The body has the inline output, then the inline log.
     Keep(Box<CallRecord>),
-    /// It, or a call below it, stands in line for a global lock.
+    /// This call or one of its descendants is queued for a global lock.
     Involved(CallId),
-    /// About this job.
+    /// A message about this job.
     Job(CallId, JobMessage),
 }
 
-/// Where a root call is in its life.
+/// The status of a root call.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, Copy, PartialEq, Eq, Debug)]
 #[serde(rename_all = "lowercase")]
 pub enum CallPhase {
-    /// Waiting for a slot or a node.
+    /// Waiting for a run permit or a node.
     Queued,
-    /// Running.
     Running,
-    /// Ended.
     Done,
 }
 
-/// What is kept of a call. The output and log bytes are beside it.
+/// The status and outcome of a call. Its output and log are stored separately.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct CallRecord {
-    /// The call.
     pub call: CallId,
-    /// Its user.
     pub user: String,
-    /// Its function.
     pub name: String,
-    /// The call above, if it was chained.
+    /// The parent, if the call was chained.
     pub parent: Option<CallId>,
-    /// The node that answers for it.
+    /// The call's coordinator.
     pub home: NodeId,
-    /// That node's incarnation.
     pub home_incarnation: Incarnation,
-    /// The log index that opened the session in which it answers: it says nothing of the call's
-    /// end once that session is over.
+    /// The log index that opened the coordinator's session. The coordinator does not report the
+    /// call's outcome once that session has ended.
     pub home_session: u64,
     /// The node that runs or ran it.
     pub node: Option<NodeId>,
-    /// Which try is current.
     pub attempt: Attempt,
-    /// Where it is.
     pub phase: CallPhase,
-    /// How it ended.
+    /// The outcome, once the call has completed.
     pub result: Option<Result<u8, CallError>>,
-    /// Its output, once it ended.
+    /// Valid once the call has completed, as is `log`.
     pub output: PayloadRef,
-    /// Its log, once it ended.
     pub log: PayloadRef,
-    /// When.
     pub times: CallTimes,
-    /// When the request came, in microseconds since 1970.
+    /// When the request arrived, in microseconds since 1970.
     pub requested_us: u64,
-    /// What the tree did where.
+    /// The work of the whole tree, per node and function.
     pub work: Vec<FunctionWork>,
     /// W3C trace id.
     pub trace: u128,
@@ -279,120 +245,109 @@ pub struct CallRecord {
     pub job: Option<JobRecord>,
 }
 
-/// What one node asks another about calls, answered by [`CallReply`].
+/// A request about calls. The response is a [`CallReply`].
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum CallRequest {
-    /// The record of this call, if you have it.
+    /// Returns the record of this call, if the receiver has it.
     Lookup(CallId),
-    /// Stop every call of the tree with this root, of this term and those before, and take no more of them. Done once
-    /// none lives on you and their locks are released.
+    /// Cancels every call of the tree with this root, up to and including this fencing token, and
+    /// rejects further ones. The reply is `Done` once none runs on the receiver and their locks are
+    /// released.
     Clear(CallId, u32),
-    /// Cancel the call if you answer for it or run it.
+    /// Cancels the call if the receiver coordinates or runs it.
     Cancel(CallId),
-    /// The calls that live on you, at most this many: those of a user, or all; the first by time
-    /// and id after this position.
+    /// Lists the receiver's live calls, ordered by time and id. The fields are the maximum number,
+    /// an optional user, and the position after which to start.
     List(u32, Option<String>, Option<(u64, CallId)>),
-    /// The calls without a durable record that you remember or answer for.
+    /// Lists the non-durable calls that the receiver remembers or coordinates.
     Recorded(ListRows),
-    /// I stop: fetch these bytes of this user, which are so many. Done once you keep them.
+    /// The sender is stopping, and the receiver should fetch this user's payload of this size. The
+    /// reply is `Done` once the receiver has it.
     TakeOver(String, PayloadKey, u64),
-    /// I stop, and this is my last load: send me no more calls. Done once you have heard of all
-    /// that you sent me whether I took it.
+    /// The sender is stopping and accepts no more calls; this is its final load report. The reply
+    /// is `Done` once the receiver knows, for each call that it sent, whether it was admitted.
     Leaving(NodeLoad),
-    /// What this attempt, which runs on you, has printed from this byte on.
+    /// Reads the log of an attempt that runs on the receiver, from this offset.
     Follow(CallId, Attempt, u64),
-    /// About this job.
+    /// A request about this job.
     Job(CallId, JobRequest),
-    /// Which of these calls are neither queued nor running on you.
+    /// Returns those of these calls that are neither queued nor running on the receiver.
     Completed(Vec<CallId>),
-    /// As [`Self::TakeOver`], for an output that must be kept as long as its reader runs.
+    /// Like [`Self::TakeOver`], for an output that must be kept as long as its reader runs.
     TakeOverPinned(String, PayloadKey, u64, OutputReader),
 }
 
-/// The parent that may ask for the output of a chained call.
+/// The parent that may read the output of a chained call.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OutputReader {
-    /// The node that runs it.
     pub node: NodeId,
-    /// Its id.
     pub call: CallId,
 }
 
-/// What a call leaves.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum PayloadKind {
-    /// Its output.
     Output,
-    /// What it printed.
+    /// What the call printed to stdout and stderr.
     Log,
 }
 
-/// Names bytes that a node keeps.
+/// Identifies a payload that a node stores.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct PayloadKey {
-    /// The call.
     pub call: CallId,
-    /// The attempt that made them.
     pub attempt: Attempt,
-    /// Which of its bytes.
     pub kind: PayloadKind,
 }
 
-/// Asks for bytes on a bulk stream. The answer is their number in 8 bytes, then the bytes.
+/// The request that opens a bulk stream. The response is an 8-byte length, then the data.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CallBulk {
-    /// The input of this attempt, which you sent me.
+    /// The input of this attempt, which the receiver dispatched.
     Input(CallId, Attempt),
-    /// An output or log that you keep.
+    /// An output or log that the receiver stores.
     Kept(PayloadKey),
 }
 
-/// The answer to a [`CallRequest`].
+/// The response to a [`CallRequest`].
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum CallReply {
-    /// Done as asked.
     Done,
-    /// Nothing is known of it.
+    /// The receiver does not know the call or job.
     Unknown,
-    /// The record; the body is the inline output, then the inline log.
+    /// The body has the inline output, then the inline log.
     Record(Box<CallRecord>),
-    /// The living calls.
+    /// The response to [`CallRequest::List`].
     Calls(Vec<CallSummary>),
-    /// To [`CallRequest::Recorded`].
+    /// The response to [`CallRequest::ListRecords`].
     Rows(Vec<CallRow>),
-    /// Not done yet; ask again.
+    /// The request has not completed yet and should be repeated.
     NotYet,
-    /// There is room for only so many ranks.
+    /// The receiver has capacity for only this many ranks.
     NoRoom(u32),
-    /// Text is in the body, from the byte that was asked for; whether no more will come.
+    /// The body has data from the requested offset. The flag is set at the end of the stream.
     Text(bool),
-    /// All bytes before this one were taken.
+    /// All bytes before this offset were accepted.
     Taken(u64),
-    /// To [`CallRequest::Completed`].
+    /// The response to [`CallRequest::Completed`].
     Completed(Vec<CallId>),
 }
 
 /// A line of `faasm ps`.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct CallSummary {
-    /// The call.
     pub call: CallId,
-    /// The root of its tree.
     pub root: CallId,
-    /// Its user.
     pub user: String,
-    /// Its function.
     pub name: String,
-    /// The node it runs on or waits at.
+    /// The node on which it is running or queued.
     pub node: NodeId,
-    /// Calls above it.
+    /// The number of its ancestors.
     pub depth: u32,
-    /// Where it is.
     pub phase: CallPhase,
-    /// Since when, in microseconds since 1970.
+    /// When it entered that phase, in microseconds since 1970.
     pub since_us: u64,
-    /// What a job waits for, or where its ranks are; empty for other calls.
+    /// What a job is waiting for, or where its ranks run. It is empty for other calls.
     pub note: String,
-    /// What it has sent, if it is a rank.
+    /// Its traffic, if it is a rank.
     pub rank: Option<RankSummary>,
 }

@@ -1,5 +1,4 @@
-//! Consensus between nodes, and the commands of the replicated state machine.
-// rkyv's derive makes fields of its own for the variants below, without a word on them.
+//! Consensus messages, and the commands of the replicated state machine.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -10,197 +9,167 @@ use crate::wire::members::{KeyHash, MemberCommand};
 use crate::wire::shards::ShardCommand;
 use crate::wire::users::UserCommand;
 
-/// A change of the replicated state.
-// The archived twins of the fields have no place for docs of their own.
+/// A command of the replicated state machine.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum ConsensusCommand {
-    /// Register a function, or a new version of it. The machine sets `entry.version`.
+    /// Registers a function, or a new version of it. The state machine sets `entry.version`.
     PutFunction {
-        /// Its user.
         user: String,
-        /// Its name.
         name: String,
-        /// Its entry.
         entry: FunctionEntry,
     },
-    /// Remove a function.
     DeleteFunction {
-        /// Its user.
         user: String,
-        /// Its name.
         name: String,
     },
-    /// Record what a member's compiler made of a module.
+    /// Records the hash of the native code that a member compiled from a module.
     RecordArtifact {
-        /// The module.
         wasm: BlobHash,
         /// Fingerprint of the compiling engine.
         engine: u64,
-        /// The artifact.
         artifact: BlobHash,
     },
-    /// A node announces itself; ends its older session.
+    /// Opens a node's session, and ends any session of an earlier incarnation.
     OpenSession {
-        /// Which node.
         node: NodeId,
-        /// Which life of it.
         incarnation: Incarnation,
-        /// Where its HTTP API is.
+        /// The address of its HTTP API.
         http: String,
-        /// The public key that it shows; must be one of its own, if the cluster knows any.
+        /// The public key that it presents, which must be registered for it if any key is.
         key: Option<KeyHash>,
-        /// Drawn when its log was made: another one means that the log was lost.
+        /// The random id of its Raft log. A different id means that the log was lost.
         birth: u64,
     },
-    /// A session is over: the leader says so of one that was not renewed, a node of its own.
+    /// Ends a session. The leader proposes it when a session is not renewed, and a node when it
+    /// stops.
     ExpireSession {
-        /// Which one; a later session of the same life is not meant.
+        /// A later session of the same incarnation is not affected.
         session: SessionId,
     },
-    /// A change of the members.
     Member(MemberCommand),
-    /// A change of the users.
     User(UserCommand),
-    // Boxed: the entries of older logs keep their layout.
-    /// Changes of shards.
+    // These are boxed to preserve the layout of entries in existing logs.
     Shards(Box<ShardCommand>),
-    /// A change of the global locks.
     Lock(Box<LockCommand>),
-    /// Register a function that has settings.
+    /// Registers a function that has settings.
     PutFunctionWith(Box<FunctionPut>),
 }
 
-/// What the state machine answers to a [`ConsensusCommand`].
+/// The state machine's response to a [`ConsensusCommand`].
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum CommandResponse {
-    /// Done.
     Done,
-    /// There was no such thing.
     NotFound,
-    /// Refused, and why.
     Refused(String),
-    /// A node was let in, with this id.
+    /// The node has joined with this id.
     Joined(NodeId),
-    /// The user has what its quota allows; which one.
+    /// The command would exceed a quota of the user, which the text names.
     OverQuota(String),
-    /// To [`ConsensusCommand::Lock`].
+    /// The response to [`ConsensusCommand::Lock`].
     Lock(Box<LockAnswer>),
 }
 
-/// Names a session: a life of a node may have several, one after the other.
+/// Identifies a session. One incarnation of a node may have several in succession.
 #[derive(
     Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug,
 )]
 pub struct SessionId {
-    /// Whose.
     pub node: NodeId,
-    /// Which of its lives.
     pub incarnation: Incarnation,
     /// The log index that opened it.
     pub opened: u64,
 }
 
-/// Names a proposal, so that it is done once however often it is sent.
+/// Identifies a proposal, so that it takes effect only once even if it is resent.
 #[derive(
     Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug,
 )]
 pub struct RequestId {
-    /// Who proposed.
     pub node: NodeId,
-    /// In which of its lives.
     pub incarnation: Incarnation,
-    /// Grows by one with each proposal of a life, from 1.
+    /// Counts the proposals of one incarnation, from 1.
     pub number: u64,
 }
 
-/// What one log entry holds.
+/// The content of a log entry.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct LogProposal {
-    /// Its name.
     pub id: RequestId,
-    /// The change.
     pub command: ConsensusCommand,
 }
 
-/// A node asks the leader to keep its session alive.
+/// A request to the leader to extend a session.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RenewalRequest {
-    /// Which session.
     pub session: SessionId,
-    /// Grows with each renewal; the answer repeats it.
+    /// Increases with each renewal. The response echoes it.
     pub number: u64,
     /// The log index that the node has applied.
     pub applied: u64,
 }
 
-/// A one-way message. Any of them may be lost: what matters is sent again.
+/// A one-way message. Any message may be lost, so senders retransmit what they need.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum ConsensusMessage {
-    /// A part of a Raft message; its bytes travel beside the archive.
+    /// A fragment of a Raft message. Its data is the body.
     Raft(MessagePart),
-    /// Proposals of the sender, for the leader.
+    /// The sender's proposals, forwarded to the leader.
     Propose(Vec<LogProposal>),
-    /// For the leader.
     Renew(RenewalRequest),
-    /// The leader's answer to [`ConsensusMessage::Renew`].
+    /// The leader's response to [`ConsensusMessage::Renew`].
     Renewed {
-        /// Which session.
         session: SessionId,
-        /// Of the renewal that is granted.
+        /// The number of the renewal that was granted.
         number: u64,
     },
-    /// A node that was not admitted yet, or hears of no leader, shows the birth of its log.
+    /// Presents the sender's log id, if it has not been admitted yet or has no leader.
     JoinRequest {
-        /// Drawn when its log was made.
         birth: u64,
-        /// Whether it founds the cluster; else only the leader may admit it.
+        /// Whether the sender is bootstrapping the cluster. Otherwise only the leader may admit it.
         founds: bool,
     },
-    /// The answer to [`ConsensusMessage::JoinRequest`], and to Raft messages of nodes that were
-    /// removed.
+    /// The response to [`ConsensusMessage::JoinRequest`], and to Raft messages from removed nodes.
     JoinAnswer(JoinVerdict),
 }
 
-/// What is known of a node that asks to take part.
+/// Whether a node may participate in Raft.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum JoinVerdict {
-    /// Nothing speaks against it; its birth is noted.
+    /// The log id does not conflict with any known one.
     Noted,
-    /// It was here before, with another log.
+    /// The node had a different log before.
     Lost,
-    /// It was removed from the cluster.
+    /// The node was removed from the cluster.
     Removed,
 }
 
-/// Which part of a Raft message this is. The parts of one follow each other on the stream.
+/// The header of one fragment of a Raft message. Fragments are consecutive on the stream.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MessagePart {
-    /// Number of the Raft message, new for each.
+    /// A number that is unique to the Raft message.
     pub message: u64,
-    /// From 0.
+    /// The index of this fragment, from 0.
     pub part: u32,
-    /// How many there are; at least 1.
+    /// The number of fragments, at least 1.
     pub parts: u32,
 }
 
-/// A question that waits for its [`ConsensusAnswer`].
+/// A request whose response is a [`ConsensusResponse`].
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ConsensusRequest {
-    /// Answer when this log index is applied, or when the time is over.
+    /// Responds when this log index has been applied, or after the timeout.
     WaitApplied {
-        /// Log index.
         index: u64,
-        /// Longest wait, in milliseconds.
+        /// The timeout, in milliseconds.
         wait_ms: u64,
     },
 }
 
-/// The answer to a [`ConsensusRequest`].
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ConsensusAnswer {
-    /// How far the node has applied.
+    /// The node's applied index.
     Applied(u64),
 }
 
-/// Most proposals in one [`ConsensusMessage::Propose`].
+/// Maximum number of proposals in one [`ConsensusMessage::Propose`].
 pub const MAX_PROPOSALS: usize = 256;

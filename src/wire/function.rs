@@ -1,4 +1,4 @@
-//! What the registry knows of a function: its bytes by hash, its limits, and how it is placed.
+//! A function's entry in the registry: the hash of its module, its limits, and its settings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::id::{BlobHash, NodeId};
 
-/// Limits of one function, set at upload. Each is checked by the node that runs the call.
+/// The limits of a function, which are set at upload and enforced by the node that runs a call.
 #[derive(
     Archive,
     Serialize,
@@ -22,31 +22,31 @@ use crate::id::{BlobHash, NodeId};
 )]
 #[serde(default, deny_unknown_fields)]
 pub struct FunctionLimits {
-    /// Linear memory of an instance, in bytes.
+    /// Maximum linear memory of an instance, in bytes.
     pub memory: u64,
-    /// Longest run of one call, in milliseconds, waiting included.
+    /// Maximum duration of a call, including the time that it is blocked, in milliseconds.
     pub run_ms: u64,
-    /// Largest output, in bytes.
+    /// Maximum size of the output, in bytes.
     pub output: u64,
-    /// Largest log (stdout and stderr together), in bytes.
+    /// Maximum size of the log (stdout and stderr together), in bytes.
     pub log: u64,
-    /// Most instances alive at once on one node.
+    /// Maximum number of concurrent instances on one node.
     pub instances: u32,
 }
 
 impl FunctionLimits {
-    /// The native stack of every instance, in bytes. One for all: the engine has no other.
+    /// The native stack size of every instance, in bytes. The engine supports only one size.
     pub const MAX_STACK: u64 = 512 << 10;
-    /// Largest output that a function may be allowed, in bytes.
+    /// The highest output limit that a function may have, in bytes.
     pub const MAX_OUTPUT: u64 = 1 << 30;
     /// Largest linear memory, in bytes: all of a 32-bit address space.
     pub const MAX_MEMORY: u64 = 4 << 30;
-    /// What is kept at least of what a rank of a job writes, in bytes: that is its output.
+    /// The minimum number of bytes retained of a rank's log, which is a job's main output.
     pub const RANK_LOG: u64 = 16 << 20;
-    /// What a rank may write at least, in bytes, for whoever reads it while the job runs.
+    /// The minimum number of bytes that a rank may print for a client that follows the running job.
     pub const RANK_PRINTS: u64 = 16 << 30;
 
-    /// Largest log of a rank, in bytes.
+    /// The number of bytes retained of a rank's log.
     pub fn rank_log(&self) -> u64 {
         self.log.max(Self::RANK_LOG)
     }
@@ -74,12 +74,12 @@ impl Default for FunctionLimits {
 )]
 #[serde(rename_all = "kebab-case")]
 pub enum PlacementPolicy {
-    /// Here while there is room, then the fullest node that has room.
+    /// The local node if it has capacity, otherwise the busiest node that has capacity.
     #[default]
     BinPack,
-    /// The node with the most room.
+    /// The node with the most free capacity.
     Spread,
-    /// The node that has what the call needs (its module compiled), then as bin-pack.
+    /// A node that has already compiled the module, otherwise as for bin-pack.
     Locality,
 }
 
@@ -91,7 +91,7 @@ impl std::str::FromStr for PlacementPolicy {
             "binpack" => Ok(Self::BinPack),
             "spread" => Ok(Self::Spread),
             "locality" => Ok(Self::Locality),
-            _ => Err(format!("`{s}` is no policy: use bin-pack, spread or locality")),
+            _ => Err(format!("invalid placement policy `{s}`; use bin-pack, spread or locality")),
         }
     }
 }
@@ -121,62 +121,63 @@ impl std::fmt::Display for PlacementPolicy {
 )]
 #[serde(default, deny_unknown_fields)]
 pub struct UploadOptions {
-    /// How a node is chosen.
     pub policy: PlacementPolicy,
-    /// How often a call is placed again when its node dies; then it runs at least once.
+    /// How often a call is retried when its node fails. Retries give at-least-once execution.
     pub retries: u32,
     /// The only nodes that may run it; empty means all.
     #[serde(skip)]
     pub pin: Vec<NodeId>,
 }
 
-/// What a function finds beside its limits. Kept as JSON, so that later versions may add to it.
+/// The optional settings of a function.
 #[derive(
     serde::Serialize, serde::Deserialize, schemars::JsonSchema, Clone, PartialEq, Eq, Debug, Default,
 )]
 #[serde(default, deny_unknown_fields)]
 pub struct FunctionSettings {
-    /// Variables of its environment.
+    /// Environment variables.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub environment: BTreeMap<String, String>,
-    /// The same, but that nobody is shown their values.
+    /// Environment variables whose values are never shown.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: BTreeMap<String, String>,
-    /// The folder of the user's files in which it begins; empty for the root.
+    /// The initial working directory, within the user's files. Empty means the root.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub directory: String,
-    /// What it may connect to.
+    /// The network destinations that the function may connect to.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub network: Vec<String>,
-    /// Resolution of its clocks, in nanoseconds; 0 for the finest.
+    /// The resolution of the function's clocks, in nanoseconds. 0 means the finest available.
     #[serde(skip_serializing_if = "is_zero")]
     pub clock_resolution_ns: u64,
-    /// How long records of its accepted calls are kept after their end, in seconds; 0 for a day.
+    /// How long the record of a durable call is retained after it completes, in seconds. 0 means
+    /// one day.
     #[serde(skip_serializing_if = "is_zero")]
     pub keep_s: u64,
-    /// After what its accepted calls are tried again, beside a lost node.
+    /// The outcomes after which a durable call is retried, in addition to the loss of its node.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub retry_on: Vec<RetryCause>,
-    /// Pause before the first of these tries, in milliseconds; it doubles with each.
+    /// The delay before the first of these retries, in milliseconds. It doubles with each retry.
     #[serde(skip_serializing_if = "is_zero")]
     pub backoff_ms: u64,
-    /// What it prints on stdout is its output, unless it writes one itself.
+    /// Whether stdout becomes the call's output if the function does not set an output.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub stdout_is_output: bool,
-    /// How many of its threads may run at once, at most 4,096; 0 for the node's cores, or a rank's share of them.
+    /// Maximum number of threads that run in parallel, up to 4,096. 0 means the node's number of
+    /// cores, or a rank's share of them.
     #[serde(skip_serializing_if = "is_zero")]
     pub threads: u32,
 }
 
-/// After what a call is tried again.
+/// An outcome after which a durable call is retried.
 #[derive(
     serde::Serialize, serde::Deserialize, schemars::JsonSchema, Clone, Copy, PartialEq, Eq, Debug,
 )]
 #[serde(rename_all = "lowercase")]
 pub enum RetryCause {
-    /// It ended with an error, or with a result that is not 0.
+    /// The call failed with an error, or returned a non-zero result.
     Failure,
-    /// It ran out of time.
+    /// The call exceeded its time limit.
     Timeout,
 }
 
@@ -187,7 +188,7 @@ impl std::str::FromStr for RetryCause {
         match text.trim().to_ascii_lowercase().as_str() {
             "failure" => Ok(Self::Failure),
             "timeout" => Ok(Self::Timeout),
-            _ => Err(format!("`{text}`: use failure or timeout")),
+            _ => Err(format!("invalid retry cause `{text}`; use failure or timeout")),
         }
     }
 }
@@ -200,75 +201,73 @@ fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
 }
 
 impl FunctionSettings {
-    /// Longest text of all, in bytes: it is an entry of Raft's log.
+    /// Maximum size of the JSON form, in bytes, because it is part of a Raft log entry.
     pub const MAX: usize = 12 << 10;
-    /// Most threads of one call at once, the first among them.
+    /// Maximum number of concurrent threads of one call, including the main thread.
     pub const MAX_THREADS: u32 = 4_096;
-    /// The variable by which a job says how many threads its ranks may run at once, whatever the upload said.
+    /// The environment variable with which a job overrides the `threads` setting for its ranks.
     pub const THREADS_VARIABLE: &str = "FAASM_THREADS";
 
-    /// How long records of its accepted calls are kept, in milliseconds.
+    /// How long the record of a durable call is retained, in milliseconds.
     pub fn keep_ms(&self) -> u64 {
         1000 * if self.keep_s == 0 { DAY } else { self.keep_s }
     }
 
-    /// As text.
+    /// The stored form. It is JSON so that later versions can add fields.
     pub fn to_json(&self) -> String {
-        serde_json::to_string(self).unwrap_or_default()
+        serde_json::to_string(self).expect("settings contain only strings and numbers")
     }
 
-    /// From that; an error says what is wrong, without any value.
+    /// Parses and validates the stored form. Errors never quote a value, which could be a secret.
     pub fn from_json(text: &str) -> Result<Self, String> {
         if text.len() > Self::MAX {
-            return Err(format!("{} bytes of settings; at most {}", text.len(), Self::MAX));
+            let (len, max) = (text.len(), Self::MAX);
+            return Err(format!("the function settings take {len} bytes, but the limit is {max}"));
         }
-        let settings: Self = serde_json::from_str(text)
-            .map_err(|error| format!("line {}, column {}", error.line(), error.column()))?;
+        let settings: Self = serde_json::from_str(text).map_err(|error| {
+            format!("invalid function settings at line {}, column {}", error.line(), error.column())
+        })?;
         if settings.threads > Self::MAX_THREADS {
-            return Err(format!("threads: at most {}", Self::MAX_THREADS));
+            return Err(format!("the number of threads must be at most {}", Self::MAX_THREADS));
         }
         let names = settings.environment.keys().chain(settings.secrets.keys());
         let is_name = |name: &&String| !name.is_empty() && !name.contains(['=', '\0']);
         if let Some(name) = names.clone().find(|name| !is_name(name)) {
-            return Err(format!("{name:?} is not the name of a variable"));
+            return Err(format!("invalid environment variable name {name:?}"));
         }
         let mut values = settings.environment.values().chain(settings.secrets.values());
         match values.any(|value| value.contains('\0')) {
-            true => Err("a value has a NUL".into()),
+            true => Err("the value of an environment variable contains a NUL".into()),
             false => Ok(settings),
         }
     }
 }
 
-/// A registration of a function with settings.
+/// The registration of a function that has settings.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct FunctionPut {
-    /// Its user.
     pub user: String,
-    /// Its name.
     pub name: String,
-    /// Its entry, without settings.
+    /// The entry, without its settings.
     pub entry: FunctionEntry,
-    /// Its settings, as JSON.
+    /// The settings, as JSON.
     pub settings: String,
 }
 
 /// One registered function.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct FunctionEntry {
-    /// The module's bytes.
+    /// The hash of the module.
     pub wasm: BlobHash,
-    /// Their number.
+    /// The size of the module, in bytes.
     pub size: u64,
-    /// The log index of the upload: it grows with every version.
+    /// The log index of the upload, which increases with every version.
     pub version: u64,
-    /// When it was uploaded, in milliseconds since 1970, by the clock of the node that took it.
+    /// The time of the upload, in milliseconds since 1970 by the clock of the receiving node.
     pub uploaded_ms: u64,
-    /// Its limits.
     pub limits: FunctionLimits,
-    /// Its placement.
     pub options: UploadOptions,
-    /// What it finds beside that. Travels by itself: older logs have none.
+    /// Serialized separately, because entries in existing logs do not have this field.
     #[rkyv(with = rkyv::with::Skip)]
     pub settings: Arc<FunctionSettings>,
 }

@@ -1,34 +1,28 @@
-//! The first message on a connection, in both directions: who speaks, and which protocol versions
-//! it knows.
+//! The handshake message that both sides of a connection send first. It has the sender's identity
+//! and the protocol versions that it supports.
 //!
-//! Two builds must be able to read it before they know whether they understand each other, so it is
-//! the one message that is not an archive and whose layout never changes; a later version may only
-//! add bytes at its end, which older ones skip.
+//! Any two builds must be able to read it before they know whether they are compatible. It is
+//! therefore the only message that is not an archive, and its layout never changes. A later version
+//! may only append bytes, which older versions skip.
 
 use crate::id::{ClusterId, Incarnation, NodeId};
 use crate::wire::{MalformedMessage, PROTOCOL_MAX, PROTOCOL_MIN};
 
-/// What a hello begins with.
 pub const MAGIC: [u8; 8] = *b"faasmnet";
-/// Bytes of the magic and of the length that follows it.
+/// The size of the magic and of the length field that follows it.
 pub const PREFIX_LEN: usize = MAGIC.len() + 2;
 /// Bytes after the prefix, in this version.
 const REST_LEN: usize = 2 + 2 + 16 + 8 + 8;
-/// Most bytes after the prefix that any version may send.
+/// Maximum number of bytes after the prefix, in any version.
 pub const MAX_REST: usize = 1024;
 
-/// Who speaks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HelloMessage {
-    /// The oldest protocol version it speaks.
+    /// The range of protocol versions that the sender supports.
     pub protocol_min: u16,
-    /// The newest one.
     pub protocol_max: u16,
-    /// Its cluster.
     pub cluster: ClusterId,
-    /// Its number there.
     pub node: NodeId,
-    /// Which of its lives.
     pub incarnation: Incarnation,
 }
 
@@ -38,7 +32,7 @@ impl HelloMessage {
         Self { protocol_min: PROTOCOL_MIN, protocol_max: PROTOCOL_MAX, cluster, node, incarnation }
     }
 
-    /// All its bytes, prefix included.
+    /// Encodes the message, including its prefix.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(PREFIX_LEN + REST_LEN);
         out.extend_from_slice(&MAGIC);
@@ -55,11 +49,11 @@ impl HelloMessage {
     pub fn rest_len(prefix: &[u8; PREFIX_LEN]) -> Result<usize, MalformedMessage> {
         let (magic, len) = prefix.split_at(MAGIC.len());
         if magic != MAGIC {
-            return Err(malformed("it does not begin as a faasm node's hello does".to_owned()));
+            return Err(malformed("the peer is not a faasm node (wrong magic bytes)".to_owned()));
         }
         match usize::from(u16::from_le_bytes([len[0], len[1]])) {
             len @ REST_LEN..=MAX_REST => Ok(len),
-            len => Err(malformed(format!("{len} bytes is no length of it"))),
+            len => Err(malformed(format!("invalid length {len}"))),
         }
     }
 
@@ -74,7 +68,7 @@ impl HelloMessage {
             incarnation: Incarnation(u64::from_le_bytes(fields.take()?)),
         };
         if hello.node.0 == 0 || hello.protocol_min > hello.protocol_max {
-            return Err(malformed("its node or its protocol range is impossible".to_owned()));
+            return Err(malformed("invalid node id or protocol version range".to_owned()));
         }
         Ok(hello)
     }
@@ -84,8 +78,10 @@ struct HelloFields<'a>(&'a [u8]);
 
 impl HelloFields<'_> {
     fn take<const N: usize>(&mut self) -> Result<[u8; N], MalformedMessage> {
-        let (field, rest) =
-            self.0.split_first_chunk().ok_or_else(|| malformed("it is too short".to_owned()))?;
+        let (field, rest) = self
+            .0
+            .split_first_chunk()
+            .ok_or_else(|| malformed("the message is truncated".to_owned()))?;
         self.0 = rest;
         Ok(*field)
     }
@@ -110,7 +106,7 @@ mod tests {
         HelloMessage::decode_rest(rest.get(..len).ok_or_else(|| malformed("cut".to_owned()))?)
     }
 
-    /// The layout is fixed for ever: these are the bytes.
+    /// The layout must never change.
     #[test]
     fn the_layout_stays_as_it_is() {
         let mut bytes = b"faasmnet\x24\0\x0a\0\x0a\0".to_vec();

@@ -1,147 +1,136 @@
-//! MPI jobs as calls know them: places kept for their ranks, how ranks ended, and what a record
-//! tells of a job.
+//! The management of MPI jobs: reservations for ranks, their stdin and output, how they exited, and
+//! a job's record. Messages between ranks are in [`mpi`](super::mpi).
 
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::id::NodeId;
 
-/// What one node says to another about a job.
+/// A one-way message about a job.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum JobMessage {
-    /// This rank has printed; the body is the text.
+    /// The body is text that this rank printed.
     Printed(u32),
-    /// This rank handles errors itself: the end of another rank is not the job's.
+    /// This rank handles errors itself, so the failure of another rank does not abort the job.
     Tolerates(u32),
-    /// Keep no places any more that have this ticket.
+    /// Releases the instance permits that are reserved under this ticket.
     Release(u64),
 }
 
-/// What one node asks another about a job.
+/// A request about a job.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum JobRequest {
-    /// Keep places for ranks.
     Reserve(ReserveRanks),
-    /// The body came on its stdin, from this byte on; whether it is the last of it.
+    /// The body is the job's stdin from this offset. The flag marks the end of the input.
     Type(u64, bool),
-    /// What came on its stdin, from this byte on; its first rank runs on me.
+    /// Reads the job's stdin from this offset. Only the node of rank 0 may send it.
     Typed(u64),
-    /// I am about to change its files. Done once you know.
+    /// The sender is about to change the job's files, and waits for the `Done` reply.
     Writes,
 }
 
-/// Keep places for ranks of a job, all of them or none.
+/// Reserves instance permits for ranks of a job, either for all of them or for none.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct ReserveRanks {
-    /// The name of these places: the job's ranks show it, and another attempt has another one.
+    /// Identifies the reservation when the ranks are started. Each attempt has its own.
     pub ticket: u64,
-    /// Its user.
     pub user: String,
-    /// Its function.
     pub name: String,
-    /// So many ranks.
     pub ranks: u32,
-    /// Most instances of that function on one node.
+    /// The function's limit on concurrent instances per node.
     pub instances: u32,
 }
 
-/// What a rank's error says at its end of where it was.
+/// The suffix of a rank's error that says where the rank was. The launcher splits it at " waited in
+/// " to group the ranks.
 pub fn waited(rank: u32, call: Option<&str>) -> String {
     match call {
         Some(call) => format!("; rank {rank} waited in {call}"),
-        None => format!("; rank {rank} waited in no call of MPI"),
+        None => format!("; rank {rank} waited in non-MPI code"),
     }
 }
 
-/// What a record says of files that ranks wrote and that whoever started the job did not ask for.
+/// The text around the number of written files that the client did not download. Released clients
+/// parse it, so it must not change.
 const WROTE: (&str, &str) = ("files that its ranks wrote: ", ", kept for 10 minutes");
 
-/// Says how many files ranks wrote, behind what is said already.
+/// Appends the number of files that the ranks wrote to a job's note.
 pub fn wrote(said: &str, files: usize) -> String {
     let separator = if said.is_empty() { "" } else { "; " };
     format!("{said}{separator}{}{files}{}", WROTE.0, WROTE.1)
 }
 
-/// The other way round: how many files, if a record says so.
+/// Extracts the number that [`note_written_files`] added, if any.
 pub fn written(note: &str) -> Option<usize> {
     let (_, rest) = note.rsplit_once(WROTE.0)?;
     rest.strip_suffix(WROTE.1)?.parse().ok()
 }
 
-/// What one rank has sent to another.
+/// The traffic from one rank to another.
 #[derive(
     Archive, Serialize, Deserialize, serde::Serialize, Clone, Copy, PartialEq, Eq, Debug, Default,
 )]
 pub struct SentTraffic {
-    /// To this rank of the world.
+    /// The receiver's rank in `MPI_COMM_WORLD`.
     pub to: u32,
-    /// So many messages.
     pub messages: u64,
-    /// So many bytes in them.
     pub bytes: u64,
 }
 
 /// Why a job was aborted.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct JobAbort {
-    /// The code that a rank gave; none when a rank failed.
+    /// The code passed to `MPI_Abort`, or `None` if a rank failed.
     pub code: Option<i32>,
-    /// For people.
     pub why: String,
 }
 
-/// How a rank left its job.
+/// How a rank exited.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 pub struct RankEnd {
     /// Whether it called `MPI_Init`.
     pub begun: bool,
     /// Whether it called `MPI_Finalize`.
     pub finalized: bool,
-    /// Whether it asked who had failed, or went on without those.
+    /// Whether it handled failures: it queried the failed ranks, or continued without them.
     pub dealt: bool,
     /// Why its job was aborted, if it was.
     pub aborted: Option<JobAbort>,
-    /// What it sent.
     pub sent: Vec<SentTraffic>,
 }
 
-/// What two ranks, or the ranks of two nodes, have said to each other, in one direction.
+/// The traffic in one direction between two ranks or two nodes.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct JobTraffic {
-    /// The sender: a rank, or a node's number.
+    /// A rank or a node id, as is `to`.
     pub from: u64,
-    /// The receiver, likewise.
     pub to: u64,
-    /// So many messages.
     pub messages: u64,
-    /// So many bytes in them.
     pub bytes: u64,
 }
 
-/// What a record tells of a job.
+/// The part of a call's record that describes a job.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 pub struct JobRecord {
-    /// Its ranks.
+    /// The number of ranks.
     pub ranks: u32,
-    /// The current try, numbered as an [`Attempt`](crate::id::Attempt).
+    /// The current attempt, numbered like [`Attempt`](crate::id::Attempt).
     pub epoch: u32,
-    /// What it waits for, or how it ended, for people; empty when there is nothing to say.
+    /// A human-readable description of what the job is waiting for or how it ended. It may be
+    /// empty.
     pub note: String,
-    /// How many ranks are on which node, in the order of the nodes.
+    /// The number of ranks on each node, ordered by node.
     pub nodes: Vec<(NodeId, u32)>,
-    /// Who sent how much to whom: of those ranks that have ended.
+    /// The traffic sent by the ranks that have exited.
     pub traffic: Vec<JobTraffic>,
-    /// Whether `traffic` is of pairs of nodes: there are too many ranks for pairs of those.
+    /// Whether `traffic` is aggregated by node, because there are too many pairs of ranks.
     pub by_node: bool,
 }
 
-/// What a rank that runs has sent.
+/// The traffic that a running rank has sent so far.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RankSummary {
-    /// Its rank.
     pub rank: u32,
-    /// So many messages.
     pub messages: u64,
-    /// So many bytes in them.
     pub bytes: u64,
 }
 

@@ -1,34 +1,34 @@
-//! Parts of files that stay with whoever started a job until a rank reads them.
+//! Addresses the parts of a job's input files, which stay on the client until a rank reads them.
 
 use std::fmt;
 use std::str::FromStr;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Bytes of one part; the last one of a file may have fewer.
+/// The size of a part, in bytes. The last part of a file may be smaller.
 pub const PART: u64 = 8 << 20;
 
-/// Files up to this length come together with others: each by itself would take a request.
+/// Files up to this size are packed together, to save a request for each.
 pub const SHORT: u64 = 64 << 10;
-/// Most bytes of files that come together.
+/// Maximum size of a pack, in bytes.
 const TOGETHER: u64 = 1 << 20;
-/// About so many files come together. Their paths say which one is the last: so a file that is new changes what
-/// comes with it, and nothing behind that.
+/// The average number of files in a pack. As in content-defined chunking, the hash of a file's path
+/// decides whether it ends its pack, so a new file does not shift the packs that follow.
 const FILES: u64 = 256;
-/// The numbers from here on are of files that come together.
+/// The bit that marks a file number as that of a pack.
 const PACKS: u32 = 1 << 31;
 
-/// Says which of the short files that come late do so together. Who sends them and who makes their tree reckon alike.
+/// Assigns small files to packs. The client and the node compute the same assignment independently.
 #[derive(Debug, Default)]
 pub struct LatePacks {
     packs: u32,
-    /// Bytes of the last one, if more may come into it.
+    /// The size of the last pack, if it can still take files.
     open: Option<u64>,
 }
 
 impl LatePacks {
-    /// For the next file, by its path and length: the number under which it comes, and from which byte on. `None`: it
-    /// comes by itself.
+    /// Assigns the next file, and returns the file number of its pack and its offset in it. Returns
+    /// `None` if the file is too large to be packed.
     pub fn next(&mut self, path: &str, size: u64) -> Option<(u32, u64)> {
         if size > SHORT {
             return None;
@@ -43,17 +43,17 @@ impl LatePacks {
     }
 }
 
-/// Which of the files that come together a number names, counted from 0; `None` if it is that of one file.
+/// The index of the pack that a file number refers to, or `None` if it refers to a single file.
 pub fn pack_of(file: u32) -> Option<u32> {
     (file & PACKS != 0).then_some(file & !PACKS)
 }
 
-/// A part of a file that comes late, named as in `3.0`.
+/// A part of a lazily uploaded file or pack. Its text form is `file.part`, such as `3.0`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct LatePart {
-    /// Which of the job's late files, counted from 0.
+    /// The index among the job's lazy files, or the file number of a pack.
     pub file: u32,
-    /// Which part, counted from 0.
+    /// The index of the part, from 0.
     pub part: u32,
 }
 
@@ -67,7 +67,7 @@ impl FromStr for LatePart {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let wrong = "a part is named by two numbers, as in 3.0";
+        let wrong = "invalid part id; expected two numbers, such as 3.0";
         let (file, part) = text.split_once('.').ok_or(wrong)?;
         let number = |text: &str| text.parse().map_err(|_| wrong);
         Ok(Self { file: number(file)?, part: number(part)? })
@@ -100,7 +100,7 @@ mod tests {
         assert_eq!(LatePacks::default().next("long", SHORT + 1), None);
         let mut packs = LatePacks::default();
         let full = (0..40).filter_map(|_| packs.next("x", SHORT)).map(|(file, _)| file).max();
-        assert_eq!(full.and_then(pack_of), Some(2), "16 of them have 1 MiB");
+        assert_eq!(full.and_then(pack_of), Some(2), "16 files fill a pack of 1 MiB");
     }
 
     #[test]

@@ -1,86 +1,80 @@
-//! The datagram by which a node tells others how loaded it is, and in a large cluster what it has
-//! heard of the rest. Small enough for one packet.
+//! The datagram in which a node reports its load. In a large cluster it also gossips the load of
+//! other nodes. It fits into one packet.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::calls::RoomReport;
 use crate::id::Incarnation;
 
-/// Most module fingerprints of a node's own in one datagram, so that it stays below 1,150 bytes.
+/// Maximum number of the sender's module fingerprints, which keeps a datagram below 1,150 bytes.
 pub const MAX_MODULES: usize = 64;
-/// As many when the datagram also tells of others.
+/// The same limit for a datagram that also carries rumors.
 pub const FEW_MODULES: usize = 8;
-/// Most other nodes that one datagram tells of.
+/// Maximum number of other nodes in one datagram.
 pub const MAX_RUMORS: usize = 30;
-/// Module fingerprints that are passed on of another node.
+/// The number of module fingerprints in a rumor.
 pub const RUMOR_TAGS: usize = 4;
 
-/// What a node says of itself, several times a second.
+/// A node's own load, which it reports several times a second.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 pub struct NodeLoad {
-    /// Grows with every report of one incarnation: an older report that comes late is dropped.
+    /// Increases with every report of one incarnation, so that a reordered report can be dropped.
     pub seq: u64,
-    /// What it can take.
     pub room: RoomReport,
-    /// All its slots.
+    /// The total number of run permits.
     pub slots: u32,
-    /// Calls waiting for a slot.
+    /// Calls waiting for a run permit.
     pub queued: u32,
-    /// Calls alive.
+    /// Calls that have started and not completed.
     pub live: u32,
-    /// CPU use, 0 to 100, of the machine.
+    /// The machine's CPU usage, from 0 to 100.
     pub cpu_percent: u8,
-    /// Memory use, 0 to 100, of the machine.
+    /// The machine's memory usage, from 0 to 100.
     pub memory_percent: u8,
-    /// Whether it takes calls: false while it stops or has no quorum.
+    /// Whether it accepts calls, which it does not while it is stopping or has no quorum.
     pub accepting: bool,
     /// Modules compiled here, most recently used first: the first 8 bytes of each hash.
     pub modules: Vec<u64>,
 }
 
-/// What a node has heard of another one's load, in little space: numbers are cut at what fits.
+/// A compact, second-hand report of another node's load. Counts saturate; see [`CapacityReport`]
+/// for their meaning.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LoadRumor {
-    /// Which node; one with a larger number is not passed on.
+    /// Nodes whose id does not fit are not gossiped about.
     pub node: u32,
     /// The low bits of its incarnation.
     pub incarnation: u32,
-    /// How long ago that node said so, in milliseconds, by the clocks it passed on the way.
+    /// The age of the report in milliseconds, accumulated over the nodes that relayed it.
     pub age_ms: u16,
-    /// See [`RoomReport`].
     pub free_slots: u16,
-    /// See [`RoomReport`].
     pub free_places: u16,
-    /// See [`RoomReport`].
     pub running: u16,
-    /// Whether it takes calls.
     pub accepting: bool,
-    /// The first 2 bytes of the hashes of the modules it used last; 0 for none.
+    /// The first 2 bytes of the hashes of its most recently used modules, padded with 0.
     pub tags: [u16; RUMOR_TAGS],
 }
 
-/// The datagram.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
 pub struct LoadReport {
     /// The sender's own load.
     pub own: NodeLoad,
-    /// What it heard of others, at most [`MAX_RUMORS`].
+    /// At most [`MAX_RUMORS`].
     pub rumors: Vec<LoadRumor>,
 }
 
 impl LoadRumor {
-    /// Whether it is about this life of its node.
+    /// Whether the rumor is about this incarnation of its node.
     pub fn is_of_life(&self, incarnation: Incarnation) -> bool {
         self.incarnation == incarnation.0 as u32
     }
 
-    /// The room it tells of.
     pub fn room(&self) -> RoomReport {
         RoomReport {
             free_slots: self.free_slots.into(),
             free_places: self.free_places.into(),
             running: self.running.into(),
-            // At least these.
+            // A lower bound, since a rumor does not count blocked calls.
             live: self.running.into(),
         }
     }

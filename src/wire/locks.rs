@@ -1,5 +1,4 @@
-//! Global locks: replicated state, granted in the order of the log.
-// rkyv's derive makes fields of its own for the variants below, without a word on them.
+//! The commands and responses of the replicated table of global locks.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -10,66 +9,63 @@ use crate::id::CallId;
 /// How a lock is held.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum LockMode {
-    /// With other readers.
+    /// Shared with other readers.
     Read,
-    /// Alone.
+    /// Exclusive.
     Write,
 }
 
-/// Who holds a lock or waits for one: a call, in one session of the node that runs it.
+/// A holder of a lock or a waiter for one: a call, within one session of its node.
 #[derive(
     Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug,
 )]
 pub struct LockOwner {
-    /// The call.
     pub call: CallId,
-    /// The session of its node; the lock ends with it.
+    /// The lock is released when this session ends.
     pub session: SessionId,
 }
 
 /// The fencing token of a grant: the log index that granted it.
 pub type FencingToken = u64;
 
-/// What a call shows the owner of a key that it has locked.
+/// The credentials that a lock holder sends to the primary with each operation on the key.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LockProof {
-    /// Of its grant.
     pub token: FencingToken,
-    /// How it holds the lock.
     pub mode: LockMode,
-    /// The epoch of the key's shard when the lock was granted: an older owner refuses it.
+    /// The epoch of the key's shard when the lock was granted. A primary of an earlier epoch
+    /// rejects it.
     pub epoch: u64,
 }
 
-/// A change of the locks.
+/// A command of the lock table.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum LockCommand {
-    /// Take a lock, or stand in line for it.
+    /// Acquires a lock, or joins its queue.
     Acquire { key: StateKey, mode: LockMode, holder: LockOwner },
-    /// Leave the line, if still in it; a lock that was granted meanwhile is released.
+    /// Leaves the queue, or releases the lock if it has been granted in the meantime.
     GiveUp { key: StateKey, holder: LockOwner },
-    /// Release a lock.
+    /// Releases a lock that is held in this mode.
     Release { key: StateKey, mode: LockMode, holder: LockOwner },
-    /// A call has ended: all its locks and waits are over.
+    /// Removes all locks, requests and awaits of these completed calls.
     End { holders: Vec<LockOwner> },
-    /// A call waits for another to end, or does not any more (`None`): for finding cycles.
+    /// Records for deadlock detection that a call awaits another one, or none (`None`).
     Await { holder: LockOwner, child: Option<CallId> },
-    /// A call waits until one of several others has ended; until [`LockCommand::Await`] says that
-    /// it does not any more.
+    /// Records that a call awaits any one of several calls, until [`LockCommand::Await`] clears it.
     AwaitAny { holder: LockOwner, children: Vec<CallId> },
 }
 
-/// What became of [`LockCommand::Acquire`].
+/// The response to a [`LockCommand`].
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LockAnswer {
-    /// It is held, with this token.
+    /// The lock was granted with this token, or, for a release, was held with it.
     Granted(FencingToken),
-    /// It stands in line; the grant follows with the log.
+    /// The request was queued, or the await recorded. A later log entry grants the lock.
     Queued,
-    /// Waiting would never end, or the call has the lock already.
+    /// The request would deadlock, or the call already holds the lock.
     Deadlock,
-    /// The call does not hold it.
+    /// The call does not hold the lock that it tried to release.
     NotHeld,
-    /// Too many locks or waiters.
+    /// A limit on locks, requests or awaits has been reached.
     Full,
 }

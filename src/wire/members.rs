@@ -1,31 +1,30 @@
-//! Who belongs to a cluster, and what vouches for them.
-// rkyv's derive makes fields of its own for the variants below, without a word on them.
+//! Cluster members and their credentials.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::id::NodeId;
 
-/// BLAKE3 of a node's public key, as a certificate has it (SubjectPublicKeyInfo, DER).
+/// The BLAKE3 hash of a node's public key, encoded as in a certificate (SubjectPublicKeyInfo, DER).
 #[derive(
     Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug,
 )]
 pub struct KeyHash(pub [u8; 32]);
 
 impl KeyHash {
-    /// Of the DER bytes of a public key.
+    /// Hashes a DER-encoded public key.
     pub fn of(public_key: &[u8]) -> Self {
         Self(*blake3::hash(public_key).as_bytes())
     }
 }
 
-/// BLAKE3 of a token: the cluster keeps no token itself.
+/// The BLAKE3 hash of a token. The cluster never stores the token itself.
 #[derive(
     Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug,
 )]
 pub struct TokenHash(pub [u8; 32]);
 
 impl TokenHash {
-    /// Of a token's text. Tokens are 256 random bits, so that a fast hash is enough.
+    /// Hashes a token. A fast hash is sufficient, because tokens have 256 random bits.
     pub fn of(token: &str) -> Self {
         Self(*blake3::hash(token.as_bytes()).as_bytes())
     }
@@ -42,7 +41,7 @@ impl TokenHash {
         Some(Self(hash))
     }
 
-    /// The first characters of the hash in hexadecimal: the token's name among people.
+    /// The id by which users refer to the token: the first 12 hexadecimal digits of its hash.
     pub fn name(&self) -> String {
         self.0.iter().take(6).map(|byte| format!("{byte:02x}")).collect()
     }
@@ -57,16 +56,15 @@ impl std::fmt::Display for TokenHash {
 /// A node of the cluster.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct ClusterMember {
-    /// Which.
     pub node: NodeId,
     /// Its QUIC address, `ip:port`.
     pub quic: String,
     /// Its HTTP address, `ip:port`.
     pub http: String,
-    /// The public keys that it may show, the newest last. Empty until its first session: then any
-    /// certificate of the cluster that names it.
+    /// The public keys that it may present, with the newest last. Until its first session this may
+    /// be empty, and any certificate that the cluster issued for the node is accepted.
     pub keys: Vec<KeyHash>,
-    /// Whether it takes no new calls, by an admin's word.
+    /// Whether an admin is draining it, so that it accepts no new calls.
     pub draining: bool,
 }
 
@@ -74,13 +72,13 @@ pub struct ClusterMember {
 /// node can admit another one.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq)]
 pub struct ClusterAuthority {
-    /// Grows with each rotation, from 1.
+    /// Starts at 1 and increases with each rotation.
     pub generation: u64,
     /// Its certificate, in PEM.
     pub cert_pem: String,
     /// Its private key, in PEM.
     pub key_pem: String,
-    /// The certificate before, in PEM, trusted beside the new one until the rotation is complete.
+    /// The previous certificate, in PEM. It remains trusted until the rotation is complete.
     pub previous: Option<String>,
 }
 
@@ -91,77 +89,67 @@ impl std::fmt::Debug for ClusterAuthority {
     }
 }
 
-/// What lets new nodes in.
+/// A token that allows new nodes to join.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct JoinToken {
-    /// Of its text.
     pub hash: TokenHash,
-    /// Milliseconds since 1970 after which it is void.
+    /// The expiry time, in milliseconds since 1970.
     pub expires_ms: u64,
-    /// How many nodes it still lets in.
+    /// The number of nodes that may still use it.
     pub uses: u32,
 }
 
-/// A change of who belongs to the cluster.
+/// A command of the member table.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum MemberCommand {
-    /// The first of all: who founds the cluster. Does nothing when it was founded before.
+    /// The first command of a cluster, which defines its initial members. It has no effect
+    /// afterwards.
     Found {
-        /// Its members.
         members: Vec<ClusterMember>,
-        /// Its authority, if the founder has the key.
+        /// The certificate authority, if the proposer has its key.
         authority: Option<ClusterAuthority>,
         /// Hash of the first admin's token.
         admin: Option<TokenHash>,
-        /// Now, in milliseconds since 1970, by the clock of the founder.
+        /// The proposer's current time, in milliseconds since 1970.
         now_ms: u64,
     },
-    /// Make a join token.
     PutJoinToken(JoinToken),
-    /// Revoke the join token of this name (see [`TokenHash::name`]).
+    /// Revokes the join token with this id; see [`TokenHash::short_id`].
     RemoveJoinToken(String),
-    /// Let a node in; answered with [`super::consensus::CommandResponse::Joined`].
+    /// Adds a node. The response is [`super::consensus::CommandResponse::Joined`].
     Join {
-        /// The token that it shows.
+        /// The join token that it presented.
         token: TokenHash,
-        /// Its public key. A key that is known already gets the node id that it has.
+        /// Its public key. If the key is already registered, the response is the existing node id.
         key: KeyHash,
-        /// Its QUIC address.
         quic: String,
-        /// Its HTTP address.
         http: String,
-        /// The node whose place it takes; that one is removed.
+        /// The node that it replaces, which is removed.
         replaces: Option<NodeId>,
-        /// Now, by the clock of the node that took the request.
+        /// The current time of the node that received the request, in milliseconds since 1970.
         now_ms: u64,
     },
-    /// Take no new calls at a node, or take them again.
+    /// Starts or stops draining a node.
     SetDraining {
-        /// Which.
         node: NodeId,
-        /// Whether it drains.
         draining: bool,
     },
-    /// Remove a node for ever: its id is never given again.
+    /// Removes a node permanently. Its id is never reused.
     Remove {
-        /// Which.
         node: NodeId,
     },
-    /// A node may show this key too.
+    /// Registers an additional key for a node.
     AddKey {
-        /// Which node.
         node: NodeId,
-        /// The key.
         key: KeyHash,
     },
-    /// A node may show no other key than this one any more.
+    /// Revokes all keys of a node except this one.
     KeepKey {
-        /// Which node.
         node: NodeId,
-        /// The key, which it must have.
+        /// The key, which must already be registered.
         key: KeyHash,
     },
-    /// Replace the authority; its generation must be the next one, or the same to drop
+    /// Replaces the certificate authority with the next generation, or with the same one to drop
     /// `previous`.
     SetAuthority(ClusterAuthority),
 }

@@ -1,9 +1,12 @@
-//! Messages between nodes: plain data, one file per service, and how they become bytes. `wire`
-//! knows nothing of connections or actors.
+//! The messages between nodes and their encoding, with one file per service. `wire` contains only
+//! data, and knows nothing about connections or actors.
 //!
-//! Every message is an rkyv archive, read with checked access: bytes that are no valid message
-//! give [`MalformedMessage`], never a panic. Bulk bytes (inputs, outputs, blobs) travel beside the
-//! archive, not in it.
+//! Messages are rkyv archives, which are validated when they are read: invalid bytes cause a
+//! [`MalformedMessage`] error, never a panic. Bulk data such as inputs, outputs and blobs is not
+//! part of the archive, but travels with it as the message's *body*.
+//!
+//! The layout of an archive depends on the order of its type's fields and variants, and some types
+//! are also stored on disk. Names are not encoded.
 
 pub mod blobs;
 pub mod bundle;
@@ -36,20 +39,20 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 /// The oldest protocol version this build speaks.
 pub const PROTOCOL_MIN: u16 = 10;
-/// The newest protocol version this build speaks. Raised with every change of a message: who does
-/// not know it takes it for malformed, where a refused hello says what to do.
+/// The newest protocol version this build speaks. It must be raised whenever a message changes, so
+/// that an incompatible peer gets a helpful handshake error instead of malformed messages.
 pub const PROTOCOL_MAX: u16 = 10;
 
-/// Largest archive of one message, in bytes; bulk bytes do not count. Checked before allocation.
+/// Maximum size of a message's archive, excluding its body, in bytes. It is checked before
+/// allocation.
 pub const MAX_HEAD: usize = 1 << 20;
 
-/// Bytes that are not the message they should be.
+/// Bytes that do not decode as the expected message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("malformed {what}: {why}")]
 pub struct MalformedMessage {
     /// The message that was expected.
     pub what: &'static str,
-    /// What the check found.
     pub why: String,
 }
 
@@ -77,7 +80,7 @@ pub fn encode<T: WireEncode>(message: &T) -> AlignedVec {
     encode_into(message, AlignedVec::new())
 }
 
-/// An error's text without the addresses of this process in it: the text goes to the peer.
+/// Redacts memory addresses from an error text, because the text is sent to the peer.
 fn without_addresses(text: &str) -> String {
     let mut parts = text.split("0x");
     let mut out = parts.next().unwrap_or_default().to_owned();
@@ -88,7 +91,7 @@ fn without_addresses(text: &str) -> String {
     out
 }
 
-/// Reads a message from bytes of any alignment.
+/// Decodes a message from bytes of any alignment. `what` names the message in the error.
 pub fn decode<T>(what: &'static str, bytes: &[u8]) -> Result<T, MalformedMessage>
 where
     T: Archive,

@@ -1,70 +1,70 @@
-//! What an upload must be, as far as that shows without compiling it. The command line asks before
-//! it sends, and the gateway before it compiles.
+//! Checks an uploaded module as far as is possible without compiling it. The command line does so
+//! before it sends the module, and the gateway before it compiles it.
 
 use wasmparser::{ExternalKind, Parser, Payload};
 
-/// Largest module, in bytes; compiling takes many times its size in memory.
+/// Maximum size of a module, in bytes. Compilation needs many times as much memory.
 pub const MAX_MODULE: usize = 128 << 20;
 /// A call begins at one of these exports.
 const ENTRIES: [&str; 3] = ["_start", "main", "__main_void"];
 
-/// Why bytes cannot be a function, and what to do.
+/// Why a file cannot be used as a function, and the remedy. Each message is a predicate, to which
+/// the caller prefixes the subject, such as the file's name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UnfitModule {
-    /// No bytes.
-    #[error("is empty: send a WebAssembly module, as `faasm build` makes it")]
+    #[error("is empty; upload a WebAssembly module, such as one built by `faasm build`")]
     Empty,
     /// Over [`MAX_MODULE`].
     #[error(
-        "is larger than {}MiB, the limit for a module: leave out debug information, and send \
-         data with `faasm files put`",
+        "is larger than {}MiB, the limit for a module; strip its debug information, and upload \
+         data separately with `faasm files put`",
         MAX_MODULE >> 20
     )]
     TooLarge,
     /// ELF, Mach-O or PE.
     #[error(
-        "is a native program ({0}), not a WebAssembly module: compile its sources with `faasm \
+        "is a native program ({0}), not a WebAssembly module; compile its sources with `faasm \
          cc` or `faasm mpicc`, or for the target wasm32-wasip1"
     )]
     Native(&'static str),
     /// gzip, zip, xz or zstd.
-    #[error("is compressed ({0}): unpack the WebAssembly module first")]
+    #[error("is compressed ({0}); decompress the WebAssembly module first")]
     Compressed(&'static str),
-    /// The text format.
-    #[error("is WebAssembly as text: convert it with wat2wasm or wasm-tools parse")]
+    #[error("is in the WebAssembly text format; convert it with wat2wasm or wasm-tools parse")]
     Text,
     /// Anything else.
     #[error(
-        "is not a WebAssembly module, which begins with \\0asm: `faasm build` compiles sources"
+        "is not a WebAssembly module (it does not begin with \\0asm); use `faasm build` to \
+         compile source files"
     )]
     Foreign,
-    /// Of the component model.
     #[error(
-        "is a WebAssembly component, and functions are core modules for WASI preview 1: compile \
-         it for wasm32-wasip1 instead of wasm32-wasip2"
+        "is a WebAssembly component, but a function must be a core module for WASI preview 1; \
+         compile it for wasm32-wasip1 instead of wasm32-wasip2"
     )]
     Component,
     /// Compiled with `-c`.
-    #[error("is an object file: link it, with `faasm cc` and without -c")]
+    #[error("is an object file; link it by running `faasm cc` without -c")]
     Object,
     /// Linked with `-shared`.
     #[error(
-        "is a shared library: send it with `faasm files put` for functions to load, or link it \
-         without -shared"
+        "is a shared library; upload it with `faasm files put` for functions to load, or link \
+         it without -shared"
     )]
     Library,
     /// A reactor, or a module for browsers.
     #[error(
-        "exports neither `_start` nor `main`, so a call cannot begin: build it as a program with \
-         a main function for wasm32-wasip1, not as a library, a reactor or for browsers"
+        "exports neither `_start` nor `main`, so it has no entry point; build it for \
+         wasm32-wasip1 as a program with a main function, not as a library, a reactor or a \
+         browser module"
     )]
     NoEntry,
     /// Its sections cannot be read.
-    #[error("is a damaged or incomplete WebAssembly module ({0}): build or copy it again")]
+    #[error("is a damaged or incomplete WebAssembly module ({0}); rebuild it or copy it again")]
     Damaged(String),
 }
 
-/// Tells a core module from other files by its first bytes.
+/// Checks from its first bytes that a file is a core module.
 pub fn check_format(bytes: &[u8]) -> Result<(), UnfitModule> {
     Err(match bytes {
         [] => UnfitModule::Empty,
@@ -83,7 +83,7 @@ pub fn check_format(bytes: &[u8]) -> Result<(), UnfitModule> {
     })
 }
 
-/// Checks that bytes are a module in which a call can begin. Takes time by the number of sections
+/// Checks that a file is a module with an entry point. The cost is linear in the number of sections
 /// and functions.
 pub fn check_program(bytes: &[u8]) -> Result<(), UnfitModule> {
     check_format(bytes)?;

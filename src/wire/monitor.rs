@@ -1,4 +1,4 @@
-//! What a node asks the others for people who watch the cluster: spans of calls, and load.
+//! Requests for the monitoring data of a node: the spans of its calls, and its resource usage.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -7,40 +7,36 @@ use super::jobs::JobTraffic;
 use crate::errno::CallError;
 use crate::id::{CallId, NodeId};
 
-/// A question to one node.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum MonitorRequest {
-    /// Answered by a [`SpanSet`].
+    /// The response is a [`SpanSet`].
     Spans(SpanQuery),
-    /// Answered by a [`NodeUsage`].
+    /// The response is a [`NodeUsage`].
     Usage,
 }
 
-/// Which calls are asked for.
+/// The calls that a [`SpanQuery`] selects.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SpanSubject {
-    /// This call, and its tree if it is a root. Those nearest to the root come first.
+    /// This call, and its tree if it is a root, ordered by depth.
     Tree(CallId),
-    /// MPI jobs, without their ranks. The living come first, then the newest.
+    /// MPI jobs, without their ranks. Running jobs come first, then the most recent.
     Jobs,
 }
 
-/// Which spans are asked for.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct SpanQuery {
-    /// Of which calls.
     pub subject: SpanSubject,
-    /// Of this user alone; `None` for all.
+    /// Restricts the query to this user.
     pub user: Option<String>,
-    /// None that was accepted before this, in microseconds since 1970: it belonged to an earlier
-    /// user of that name.
+    /// Excludes calls accepted before this time, in microseconds since 1970, because they belong to
+    /// an earlier user of the same name.
     pub since_us: u64,
-    /// At most so many.
     pub most: u32,
 }
 
 impl SpanQuery {
-    /// Whether a call is of the subject.
+    /// Whether the subject selects this call.
     pub fn fits(&self, call: CallId, root: CallId, is_job: bool) -> bool {
         match self.subject {
             SpanSubject::Tree(id) => id == root || id == call,
@@ -49,48 +45,45 @@ impl SpanQuery {
     }
 }
 
-/// One try of a call on one node.
+/// One attempt of a call on one node.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct SpanRow {
-    /// The call.
     pub call: CallId,
     /// The root of its tree.
     pub root: CallId,
     /// The call that chained it.
     pub parent: Option<CallId>,
-    /// Calls above it.
+    /// The number of its ancestors.
     pub depth: u32,
-    /// Tries before this one.
+    /// The number of earlier attempts.
     pub tries: u32,
     /// Its function, as `user/name`.
     pub function: String,
-    /// Where it runs or ran.
     pub node: NodeId,
-    /// When, by that node's clock.
+    /// By the clock of `node`.
     pub times: CallTimes,
-    /// How it ended; `None` while it lives.
+    /// The outcome, or `None` until the attempt completes.
     pub result: Option<Result<u8, CallError>>,
     /// The number of its ranks, if it is a job.
     pub ranks: Option<u32>,
     /// Its rank, if it is one.
     pub rank: Option<u32>,
-    /// The call of MPI in which that rank waits.
+    /// The MPI call in which the rank is blocked.
     pub waits_in: Option<String>,
 }
 
-/// Who sent how much to whom in one try at a job.
+/// The traffic between the ranks in one attempt of a job.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 pub struct TrafficMatrix {
-    /// The try.
     pub epoch: u32,
-    /// The ranks of the job.
+    /// The number of ranks in the job.
     pub ranks: u32,
-    /// Cells that are not empty, by the first rank of the sending and of the receiving group.
+    /// The non-empty cells, identified by the first ranks of the sending and receiving groups.
     pub cells: Vec<JobTraffic>,
 }
 
 impl TrafficMatrix {
-    /// Most rows and columns: more cannot be told apart on a screen.
+    /// Maximum number of rows and columns. More would not be distinguishable on a screen.
     const SIDE: u32 = 64;
 
     /// How many neighbouring ranks share a row and a column in a job of this size.
@@ -99,18 +92,18 @@ impl TrafficMatrix {
     }
 }
 
-/// The spans that fit a [`SpanQuery`].
+/// The spans that match a [`SpanQuery`].
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 pub struct SpanSet {
-    /// The first ones, in the order of the subject.
+    /// The first matches, in the order that the subject defines.
     pub rows: Vec<SpanRow>,
-    /// How many there are, with those that were left out.
+    /// The number of matches, including those beyond the limit.
     pub total: u64,
-    /// What the ranks among all of them have sent.
+    /// The traffic sent by all matching ranks.
     pub traffic: Option<TrafficMatrix>,
 }
 
-/// What a node and its machine are busy with.
+/// The resource usage of a node and its machine.
 #[derive(
     Archive,
     Serialize,
@@ -124,30 +117,31 @@ pub struct SpanSet {
     Default,
 )]
 pub struct NodeUsage {
-    /// The version of faasm.
+    /// The node's version of faasm.
     pub version: String,
     /// Seconds since the node started.
     pub uptime_s: u64,
-    /// Cores that the node may use.
+    /// The number of cores that the node may use.
     pub cores: u32,
-    /// Bytes of the machine's memory that are in use.
+    /// Memory in use on the machine, in bytes.
     pub memory_used: u64,
-    /// Bytes of the machine's memory.
+    /// Total memory of the machine, in bytes.
     pub memory_total: u64,
-    /// Bytes in use on the disk of the data directory.
+    /// Space in use on the disk of the data directory, in bytes.
     pub disk_used: u64,
-    /// Those, and the bytes that the node can still write there.
+    /// The space in use plus the space still available to the node on that disk, in bytes.
     pub disk_total: u64,
-    /// Calls that have begun and not ended.
+    /// Calls that have started and not completed.
     pub live: u32,
-    /// Of those, the ones that do not wait.
+    /// Live calls that are not blocked.
     pub running: u32,
-    /// Calls that wait for a slot.
+    /// Calls that are waiting to start.
     pub queued: u32,
-    /// Use of the machine's processors, 0 to 100, in each second of the last minute, the newest last.
+    /// The machine's CPU usage, from 0 to 100, for each second of the last minute, oldest first.
     pub cpu_percent: Vec<u8>,
-    /// Calls that ended, likewise.
+    /// Calls completed in each second of the last minute, oldest first.
     pub calls_per_s: Vec<u32>,
-    /// Of those, the ones with an error or a result other than 0.
+    /// Calls that failed or returned a non-zero result in each second of the last minute, oldest
+    /// first.
     pub failed_per_s: Vec<u32>,
 }

@@ -1,113 +1,104 @@
-//! MPI jobs between nodes. All that the ranks of a job say to those on another node goes over one
-//! ordered stream per pair of nodes, so that messages arrive in the order they were sent; bytes of
-//! long messages have a stream of their own.
+//! MPI traffic between nodes. All messages of a job between two nodes share one ordered stream,
+//! which preserves MPI's non-overtaking order. The data of a rendezvous message has its own stream.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::id::{CallId, NodeId};
 
-/// Most ranks of a world.
+/// Maximum number of ranks in a job.
 pub const MAX_RANKS: u32 = 4096;
-/// Most bytes of a message that travels with its envelope.
+/// Maximum size of an eager message, whose data travels with its envelope, in bytes.
 pub const MAX_EAGER: usize = 16 << 10;
-/// Longest reason of an abort, in bytes.
+/// Maximum length of the reason for an abort, in bytes.
 pub const MAX_WHY: usize = 1 << 10;
 
-/// What a call is in an MPI job.
+/// Assigns a call its rank in an MPI job.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct RankSeat {
-    /// The job, by its root call.
+    /// The job's root call.
     pub world: CallId,
-    /// Which try at the job this is.
     pub epoch: u32,
-    /// The rank of the call.
     pub rank: u32,
     /// The node of each rank.
     pub nodes: Vec<NodeId>,
 }
 
-/// A job.
+/// Identifies one attempt of a job.
 #[derive(
     Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug,
 )]
 pub struct WorldId {
-    /// Its root call.
+    /// The job's root call.
     pub world: CallId,
-    /// Which try at it this is.
     pub epoch: u32,
 }
 
-/// From a rank of the world to another.
+/// The sender and the receiver of a message, as ranks in `MPI_COMM_WORLD`.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct RankRoute {
-    /// Who says it.
     pub from: u32,
-    /// To whom.
     pub to: u32,
 }
 
-/// What a message is matched by.
+/// The envelope by which a message is matched with a receive.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MessageMark {
     /// The communicator's context.
     pub context: u64,
     /// The sender's rank in the communicator.
     pub source: u32,
-    /// The tag.
     pub tag: i32,
 }
 
-/// What a node tells another about a job.
+/// A message between the MPI engines of two nodes.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct MpiMessage {
-    /// Which job.
     pub world: WorldId,
-    /// What.
     pub what: MpiTold,
 }
 
-/// See [`MpiMessage`].
+/// The content of an [`MpiMessage`]. A *message number* identifies a send on its sender.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum MpiTold {
-    /// A short message: its bytes are the body. The sender waits under this number until it is
-    /// taken; 0 if it does not wait.
+    /// An eager message, whose data is the body. The number is 0 unless the sender waits for
+    /// `Received`.
     Eager(RankRoute, MessageMark, u64),
-    /// A message of so many bytes, which stay with the sender, under a number.
+    /// Announces a rendezvous message by its size and number. The data stays with the sender.
     Ask(RankRoute, MessageMark, u64, u64),
-    /// The message with this number was taken.
+    /// The message with this number was received.
     Taken(RankRoute, u64),
-    /// There was no room for the message with this number.
+    /// The receiver had no capacity for the message with this number.
     Refused(RankRoute, u64),
-    /// So many bytes of short messages were taken.
+    /// Returns flow control credit for this many bytes of eager messages.
     Credit(RankRoute, u64),
-    /// The sender withdraws the message with this number.
+    /// The sender cancels the message with this number.
     Cancel(RankRoute, u64),
-    /// It was withdrawn before it was taken.
+    /// The message was cancelled before it was received.
     Cancelled(RankRoute, u64),
-    /// A rank has ended; whether in order.
+    /// This rank has exited, and whether it called `MPI_Finalize`.
     Ended(u32, bool),
-    /// The job ends: the code, and why.
+    /// The job is aborted with this code and reason.
     Abort(i32, String),
-    /// A communicator is revoked, by its context.
+    /// The communicator with this context is revoked.
     Revoke(u64),
-    /// The node has no rank of the job.
+    /// The sender has no ranks of this job.
     Absent,
-    /// A rank could not do its part in a collective: its context, its tag, and the class of the
-    /// error.
+    /// A rank failed in a collective. The fields are the rank, the context, the tag and the error
+    /// class.
     Parted(u32, u64, i32, i32),
-    /// The bytes of a message that was sent without them, as the body: there is credit for them by now.
+    /// The body is the data of an announced message, sent unrequested now that there is credit for
+    /// it.
     Fill(RankRoute, u64),
 }
 
-/// Asks on a stream of its own for the bytes of a message.
+/// Opens a bulk stream on which the receiver pulls the data of a rendezvous message.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MpiPull {
-    /// Which job.
     pub world: WorldId,
     /// From the receiver to the sender.
     pub route: RankRoute,
-    /// The message's number.
+    /// The message number.
     pub number: u64,
-    /// How many of its bytes.
+    /// The number of bytes to transfer, at most.
     pub most: u64,
 }

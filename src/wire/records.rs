@@ -1,87 +1,83 @@
-//! Accepted calls, as the owners of shards keep them: on the disks of a majority, whatever becomes of
-//! the nodes that run them.
+//! Durable calls, as rows that the state's shards store. A row is on the disks of a majority of the
+//! shard's replicas, so it survives the failure of the node that runs the call.
 //!
-//! These types are also written to disk: a change needs new variants, and the old ones stay readable.
-// rkyv's derive makes fields of its own for the variants below, without a word on them.
+//! These types are also written to disk. A change needs a new variant, so that existing data stays
+//! readable.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::shards::StateKey;
 use crate::id::{CallId, NodeId};
 
-/// Most bytes beside one [`RowRequest`], and most that one answer has.
+/// Maximum size of the body of a [`RowRequest`] or its response, in bytes.
 pub const MAX_ROW_PIECE: usize = 512 << 10;
-/// Most rows that one answer lists.
+/// Maximum number of rows in one page of a listing.
 pub const MAX_ROWS: u32 = 1_000;
 
-/// Where an accepted call is.
+/// The status of a durable call.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RowPhase {
-    /// Its order is being written. Nobody was told that it was accepted.
+    /// Its spec is still being written. The call has not been acknowledged.
     Preparing,
-    /// It is due at [`CallRow::due_ms`], and nobody's until then.
+    /// It is due at [`CallRow::due_ms`], and has no coordinator until then.
     Waiting,
-    /// Its home runs it, or has it in its queue.
+    /// Its coordinator is running it or has queued it.
     Running,
-    /// It ended with the result 0.
+    /// It completed with result 0.
     Ended,
-    /// It ended with another result, or without one.
+    /// It completed with another result, or with an error.
     Failed,
 }
 
-/// An accepted call. Its *order* (how it is run) and its *end* (how it ended) are bytes beside it, which only its
-/// home reads.
+/// A durable call. Its *spec* (how to run it) and its *outcome* (how it completed) are stored with
+/// the row as opaque bytes, which only the coordinator interprets.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct CallRow {
-    /// The call.
     pub call: CallId,
-    /// Its user.
     pub user: String,
-    /// Its function.
     pub name: String,
-    /// The name of the schedule, if it is one: that makes calls, and is none.
+    /// The name of the schedule, if the row is a schedule, which creates calls instead of being
+    /// one.
     pub schedule: String,
-    /// When its request came, in microseconds since 1970; with the home it names the request.
+    /// When the request arrived, in microseconds since 1970. Together with the coordinator, it
+    /// identifies the request.
     pub requested_us: u64,
-    /// Where it is.
     pub phase: RowPhase,
-    /// Counts its homes. What an earlier home says of the call does not count any more.
+    /// Incremented for each new coordinator, so that writes by earlier ones are rejected.
     pub term: u32,
-    /// Attempts that were started before the current one.
+    /// The number of attempts started before the current one.
     pub tries: u32,
-    /// The node that answers for it.
     pub home: NodeId,
-    /// The session in which it does; 0 for nobody's.
+    /// The coordinator's session, or 0 if the call has no coordinator.
     pub session: u64,
     /// When it is due, in milliseconds since 1970.
     pub due_ms: u64,
-    /// When it ended, in milliseconds since 1970. A schedule has no end; see [`CallRow::writer`].
+    /// When it completed, in milliseconds since 1970. For a schedule, see [`CallRow::writer`].
     pub ended_ms: u64,
-    /// How long it is kept after that, in milliseconds.
+    /// How long the row is retained after completion, in milliseconds.
     pub keep_ms: u64,
-    /// How it ended: its result, or the code of an error, which is negative.
+    /// Its result, or a negative error code.
     pub code: i32,
-    /// The node that ran it, once it ended.
+    /// The node that ran it, once it has completed.
     pub node: NodeId,
-    /// Bytes of its order.
+    /// The size of the spec, in bytes.
     pub order: u64,
-    /// Bytes of its end.
+    /// The size of the outcome, in bytes.
     pub end: u64,
 }
 
 impl CallRow {
-    /// Whether it has ended.
     pub fn is_over(&self) -> bool {
         matches!(self.phase, RowPhase::Ended | RowPhase::Failed)
     }
 
-    /// Whether this node answers for it in this session.
+    /// Whether this node coordinates the call in this session.
     pub fn is_of(&self, home: NodeId, session: u64) -> bool {
         (self.home, self.session) == (home, session)
     }
 
-    /// The request that last staged or replaced the order of a schedule. A schedule never ends, so
-    /// this is stored in the fields of the end, as are the staged bytes.
+    /// The request that last staged or replaced the spec of a schedule. A schedule never completes,
+    /// so this is stored in the fields of the outcome, as are the staged bytes.
     pub fn writer(&self) -> RowWriter {
         RowWriter { node: self.node, requested_us: self.ended_ms }
     }
@@ -97,12 +93,12 @@ impl CallRow {
 pub struct RowWriter {
     /// The node that received it.
     pub node: NodeId,
-    /// When, in microseconds since 1970; unique on that node.
+    /// When it arrived, in microseconds since 1970. The value is unique on that node.
     pub requested_us: u64,
 }
 
 impl ListRows {
-    /// Whether a row is to be listed, but for its place.
+    /// Whether a row matches the filter, regardless of the page.
     pub fn fits(&self, row: &CallRow) -> bool {
         self.asks_for(&row.user, &row.name, row.phase) && self.schedules != row.schedule.is_empty()
     }
@@ -115,7 +111,8 @@ impl ListRows {
             && phase != RowPhase::Preparing
     }
 
-    /// Puts rows into the order of lists, and keeps the first. Of two of one call, an ended one counts.
+    /// Sorts rows with the newest first and applies the limit. Of two rows for one call, a
+    /// completed one wins.
     pub fn cut(&self, rows: &mut Vec<CallRow>) {
         rows.sort_unstable_by_key(|row| {
             std::cmp::Reverse((row.requested_us, row.call, row.is_over()))
@@ -125,61 +122,60 @@ impl ListRows {
     }
 }
 
-/// The key under which the owner of a call's row is found.
+/// The key that determines the shard of a call's row.
 pub fn row_key(call: CallId) -> StateKey {
     StateKey { user: String::new(), key: call.to_string() }
 }
 
-/// Asks the owner of a call's row.
+/// A request to the primary of the shard that has a call's row.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct RowRequest {
-    /// Which call.
     pub call: CallId,
-    /// Whose quota the bytes beside it count for.
+    /// The user whose quota is charged for the body.
     pub user: String,
-    /// What.
     pub op: RowOp,
 }
 
-/// What is asked. A repeat does no harm: it finds what the first one did.
+/// An operation on a row. Operations are idempotent, so a retry is safe.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum RowOp {
-    /// The row, with the first bytes of its end.
+    /// Reads the row and the beginning of its outcome.
     Get,
-    /// Bytes of its order, or else of its end, from this one on.
+    /// Reads the spec, or else the outcome, from this offset.
     Read { order: bool, from: u64 },
-    /// Accepts the call unless there is a row. The order is beside it, or its first piece if the row is
+    /// Creates the row unless it exists. The body is the spec, or its first fragment if the row is
     /// [`RowPhase::Preparing`].
     Accept(Box<CallRow>),
-    /// The next piece of the order while it is being written, else of the end.
+    /// Appends a fragment to the spec while the row is being prepared, and otherwise to the
+    /// outcome.
     More { term: u32, from: u64 },
-    /// The order is complete: the call is accepted.
+    /// The spec is complete, so the call can be acknowledged.
     Prepared { term: u32 },
-    /// It ended. The last piece of the end is beside it, which begins there.
+    /// Completes the call. The body is the last fragment of the outcome, at this offset.
     End { term: u32, from: u64, ended_ms: u64, code: i32, node: NodeId },
-    /// Another home answers for it from now on, under the next term.
+    /// Transfers the call to another coordinator, with the next fencing token.
     Take { term: u32, home: NodeId, session: u64, tries: u32 },
-    /// It is tried again when it is due.
+    /// Makes the call wait until it is due again.
     Again { term: u32, due_ms: u64, tries: u32 },
-    /// It was not accepted after all: there is no row any more.
+    /// Deletes the row of a call that was not acknowledged.
     Withdraw { term: u32 },
-    /// Its home is about to start another attempt in the same term, after `tries` earlier ones.
+    /// The coordinator is about to start another attempt with the same fencing token, after
+    /// `prior_attempts` earlier ones.
     Retry { term: u32, tries: u32 },
-    /// Stages a piece of a schedule's next order, while the current order stays in force. The first
-    /// piece discards what another writer has staged.
+    /// Stages a fragment of a schedule's next spec, while the current spec stays in force. The
+    /// first fragment discards what another writer has staged.
     Stage { writer: RowWriter, from: u64 },
-    /// Atomically replaces the schedule of this term. The new order is the `staged` bytes of the
-    /// new row's writer, followed by the bytes beside the request.
+    /// Atomically replaces the schedule that has this fencing token. The new spec is the `staged`
+    /// bytes of the new row's writer, followed by the body.
     Replace { term: u32, staged: u64, new: Box<CallRow> },
 }
 
 impl RowOp {
-    /// Whether it changes nothing.
     pub fn reads(&self) -> bool {
         matches!(self, Self::Get | Self::Read { .. })
     }
 
-    /// Whether the bytes beside it must fit into the user's quota.
+    /// Whether the body must fit into the user's quota.
     pub fn needs_quota(&self) -> bool {
         matches!(
             self,
@@ -188,60 +184,58 @@ impl RowOp {
     }
 }
 
-/// The answer.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum RowAnswer {
-    /// There is no such row, or not any more.
+    /// The row does not exist, or has been deleted.
     Missing,
-    /// What was asked is so, and this is the row.
+    /// The operation has taken effect, and this is the row.
     Done(CallRow),
-    /// It is not: another request was first, or another home answers for the call.
+    /// The operation lost to another request, or the call has another coordinator.
     Other(CallRow),
 }
 
-/// A change of rows, with everything resolved.
+/// A change to rows, as the primary has decided and logged it.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum RowChange {
-    /// The row from then on, and what becomes of the bytes beside it.
+    /// Replaces the row, and updates its spec or outcome from the body.
     Put(CallRow, RowBytes),
-    /// These are gone.
+    /// Deletes these rows.
     Forget(Vec<CallId>),
 }
 
-/// What the bytes beside a change are, and what becomes of those that were there.
+/// How the body of a change updates the row's spec and outcome.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RowBytes {
-    /// There are none, and all stay.
+    /// There is no body, and both are kept.
     Keep,
-    /// There are none, and no end any more.
+    /// There is no body, and the outcome is discarded.
     NoEnd,
-    /// More of the order.
+    /// The body is appended to the spec.
     Order,
-    /// More of the end.
+    /// The body is appended to the outcome.
     End,
-    /// The last of the end; nobody needs the order any more.
+    /// The body completes the outcome, and the spec is discarded.
     LastEnd,
-    /// The end; what was there of another is gone.
+    /// The body replaces the outcome.
     NewEnd,
-    /// A whole order, which replaces the old one and whatever was staged.
+    /// The body is a whole spec, which replaces the old one and whatever was staged.
     NewOrder,
-    /// The last piece of the staged order, which replaces the old one.
+    /// The body completes the staged spec, which replaces the old one.
     StagedOrder,
 }
 
-/// Lists rows, the newest first.
+/// A request to list rows, newest first.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct ListRows {
-    /// Whose; all users' when empty.
+    /// Empty for all users.
     pub user: String,
-    /// Of which function; of all when empty.
+    /// The function, or empty for all.
     pub name: String,
-    /// In which of these phases; in any when empty.
+    /// Empty for all phases.
     pub phases: Vec<RowPhase>,
-    /// Schedules instead of calls.
+    /// Lists schedules instead of calls.
     pub schedules: bool,
-    /// Older than this one.
+    /// The position of the last row of the previous page.
     pub after: Option<(u64, CallId)>,
-    /// At most so many.
     pub most: u32,
 }

@@ -1,28 +1,31 @@
-//! What the copies of a shard say to each other. The bytes of records and of differences travel
-//! beside the message, at most [`MAX_BODY`] of them.
-// rkyv's derive makes fields of its own for the variants below, without a word on them.
+//! Messages between the replicas of a shard. The data of records and of diffs is the message's
+//! body, at most [`MAX_BODY`] bytes.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::shards::ShardId;
 use crate::id::Incarnation;
 
-/// Most bytes beside one message; also the longest record, so that any record fits a message.
+/// Maximum size of a message's body, in bytes. It is also the maximum size of a record, so that any
+/// record fits into a message.
 pub const MAX_BODY: usize = (1 << 20) + (64 << 10);
-/// Most records in one message.
+/// Maximum number of records in one message.
 pub const MAX_RECORDS: usize = 1 << 12;
-/// Most messages in one [`ReplicaBatch`].
+/// Maximum number of messages in one [`ReplicaBatch`].
 pub const MAX_BATCH: usize = 256;
-/// Longest text of a failure, in bytes.
+/// Maximum length of a failure's reason, in bytes.
 pub const MAX_REASON: usize = 512;
 
-/// Bits of a term below the epoch: 24 for the starts of a node, and 8 for its attempts in one
-/// start.
+/// The bits of a [`ReplicaEpoch`] below the shard's epoch: 24 for the node's incarnation, and 8 for
+/// the attempts within it.
 const START_BITS: u32 = 32;
 
-/// The reign of one owner: the shard's epoch and, below it, how often the owning node had started,
-/// and started again after its disk failed. So a node that begins again in its own epoch has a new
-/// term, and no two logs hold different records of the same term at the same place.
+/// The epoch of one primary, as it appears in the log. The high bits are the shard's epoch from
+/// Raft. The low bits count the restarts of the primary's node, and its attempts after disk
+/// failures.
+///
+/// A primary that restarts therefore has a new value even if the shard's epoch is unchanged, so no
+/// two logs hold different records with the same epoch and sequence number.
 #[derive(
     Archive,
     Serialize,
@@ -40,25 +43,22 @@ const START_BITS: u32 = 32;
 pub struct ReplicaTerm(pub u64);
 
 impl ReplicaTerm {
-    /// The term of an owner in this attempt, from 0.
+    /// The epoch of a primary in this incarnation and attempt. Attempts count from 0.
     pub fn new(epoch: u64, start: Incarnation, attempt: u8) -> Self {
         let starts = (start.0 << 8) & ((1 << START_BITS) - 1);
         Self((epoch << START_BITS) | starts | u64::from(attempt))
     }
 
-    /// The shard's epoch.
     pub fn epoch(self) -> u64 {
         self.0 >> START_BITS
     }
 
-    /// The owner's attempt.
     pub fn attempt(self) -> u8 {
         self.0.to_le_bytes()[0]
     }
 }
 
-/// A place in a log: a record's term and number. Of two logs the one with the greater last point
-/// has more.
+/// A position in a log. Of two logs, the one with the greater last position is more up to date.
 #[derive(
     Archive,
     Serialize,
@@ -74,93 +74,93 @@ impl ReplicaTerm {
     Debug,
 )]
 pub struct LogPoint {
-    /// Of the record.
     pub term: ReplicaTerm,
-    /// Its number, from 1; 0 is before the first.
+    /// The record's sequence number, from 1. 0 is the position before the first record.
     pub seq: u64,
 }
 
-/// A record, without its bytes.
+/// The header of a record.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecordHead {
-    /// Who made it.
+    /// The epoch of the primary that created it.
     pub term: ReplicaTerm,
-    /// How many bytes it has.
+    /// The size of its data, in bytes.
     pub len: u32,
 }
 
-/// How much of the log a copy has.
+/// The state of a replica's log.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct HeldLog {
     /// Its last record.
     pub last: LogPoint,
-    /// Up to here it knows the records to be committed.
+    /// The sequence number up to which it knows the records to be committed.
     pub known: u64,
-    /// Its values are not whole: it needs a difference, and can own nothing.
+    /// Its values are incomplete, so it needs a diff and cannot become the primary.
     pub blank: bool,
 }
 
-/// A message between two copies of a shard.
+/// A message between two replicas of a shard.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct ReplicaMessage {
-    /// Which shard.
     pub shard: ShardId,
-    /// The owner's term: its own, or repeated to it.
+    /// The primary's epoch, which followers echo.
     pub term: ReplicaTerm,
-    /// Drawn by the owner whenever it starts again with a copy, and repeated to it: answers to what
-    /// went before are told apart by it.
+    /// Chosen by the primary each time it restarts replication to a follower, and echoed by the
+    /// follower, so that stale responses can be ignored.
     pub round: u64,
-    /// What is said.
     pub what: ReplicaMessageKind,
 }
 
-/// What the copies on one node say to those on another at once, in order. The bytes beside it are
-/// those of all messages, one after the other.
+/// Ordered messages from the replicas on one node to those on another. The body is the
+/// concatenation of their bodies.
 #[derive(Archive, Serialize, Deserialize, Clone, Default, PartialEq, Eq, Debug)]
 pub struct ReplicaBatch {
     /// At most [`MAX_BATCH`].
     pub all: Vec<ReplicaMessage>,
-    /// How many bytes each has beside it.
+    /// The size of each message's body.
     pub lens: Vec<u32>,
 }
 
-/// See [`ReplicaMessage`].
+/// The content of a [`ReplicaMessage`].
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum ReplicaMessageKind {
-    /// The new owner asks what a copy has. Answered by [`ReplicaMessageKind::Position`].
+    /// A new primary queries a replica's log. The response is [`ReplicaMessageKind::Position`].
     Probe,
-    /// The new owner asks for records that it lacks. Answered by [`ReplicaMessageKind::Tail`].
+    /// A new primary fetches records that it lacks. The response is [`ReplicaMessageKind::Tail`].
     Fetch(HeldLog),
-    /// Records behind `prev`, whose bytes are the body. Answered by [`ReplicaMessageKind::Ack`]
-    /// when they are durable, or [`ReplicaMessageKind::Behind`]. If the last record is of a write of
-    /// the receiving node, the body may end before the bytes of that write.
+    /// Records that follow `prev`, with their data in the body. The response is
+    /// [`ReplicaMessageKind::Ack`] once they are durable, or [`ReplicaMessageKind::Behind`]. If the
+    /// last record is a write that came from the receiving node, the body may omit that write's
+    /// data.
     Append {
         prev: LogPoint,
         records: Vec<RecordHead>,
         /// Everything up to here is committed.
         commit: u64,
-        /// Every copy that counts has the log up to here: it may be compacted.
+        /// Every replica that the primary tracks has the log up to here, so it may be compacted.
         keep: u64,
     },
-    /// The copy is to be made whole by a difference: the owner's values as of this point or later.
-    /// Answered by [`ReplicaMessageKind::Want`].
+    /// Starts to bring a replica up to date with a diff against the primary's values as of `base`
+    /// or later. The response is [`ReplicaMessageKind::DiffRequest`].
     Begin { base: LogPoint },
-    /// What was wanted; the body is the store's.
+    /// The requested part of the diff. The store defines the body.
     Part { number: u64 },
-    /// To [`ReplicaMessageKind::Probe`].
+    /// The response to [`ReplicaMessageKind::Probe`].
     Position(HeldLog),
-    /// To [`ReplicaMessageKind::Fetch`]: records behind `prev`, whose bytes are the body.
+    /// The response to [`ReplicaMessageKind::Fetch`]: records that follow `prev`, with their data
+    /// in the body.
     Tail { prev: LogPoint, records: Vec<RecordHead> },
-    /// To [`ReplicaMessageKind::Fetch`]: the log does not reach back that far.
+    /// The response to [`ReplicaMessageKind::Fetch`] if the log does not reach back that far.
     TailGone,
-    /// Up to here the copy's log is that of the owner, and durable.
+    /// The follower's log matches the primary's and is durable up to this sequence number.
     Ack { through: u64 },
-    /// The copy's log does not fit what came.
+    /// The appended records do not connect to the follower's log.
     Behind(HeldLog),
-    /// What a copy needs next; the body is the store's. Answered by [`ReplicaMessageKind::Part`].
+    /// Requests the next part of a diff. The store defines the body. The response is
+    /// [`ReplicaMessageKind::DiffPart`].
     Want { number: u64 },
-    /// A copy has begun, or has not heard of the owner of this term's epoch for a while.
+    /// A replica has started, or has not heard from the primary of this shard epoch for a while.
     Hello,
-    /// The copy's disk failed.
+    /// The replica's disk has failed.
     Failed { why: String },
 }

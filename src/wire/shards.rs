@@ -1,24 +1,24 @@
-//! Shards of the state: which node owns which, and which hold copies.
-// rkyv's derive makes fields of its own for the variants below, without a word on them.
+//! The shards of the state: how keys map to them, and which nodes are their primaries and replicas.
 
 use rkyv::{Archive, Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::id::NodeId;
 
-/// How many shards a cluster has. Fixed for ever: keys are placed by it.
+/// The number of shards in a cluster. It can never change, because it determines where keys are
+/// stored.
 pub const SHARDS: u16 = 128;
-/// How many copies a shard has, where there are as many nodes.
+/// The number of replicas of a shard, if the cluster has that many nodes.
 pub const COPIES: usize = 3;
-/// Longest key, in bytes.
+/// Maximum length of a key, in bytes.
 pub const MAX_KEY: usize = 512;
 
-/// What the keys begin with under which trees of files are kept. No key of a user has it.
+/// The prefix of the keys that store file trees. It cannot occur in a user's key.
 pub const FILES: char = '\0';
 /// The bit of a piece's random number that is set if compaction wrote the piece.
 pub const COMPACTED_PIECE: u64 = 1 << 63;
 
-/// A set of shards: those that an answer to a listing covers.
+/// A set of shards, such as those that a response to a listing covers.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ShardSet(u128);
 
@@ -43,10 +43,9 @@ impl FromIterator<ShardId> for ShardSet {
     }
 }
 
-/// A value's name.
+/// The name of a value.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct StateKey {
-    /// Whose.
     pub user: String,
     /// 1 to [`MAX_KEY`] bytes, none of them NUL.
     pub key: String,
@@ -55,17 +54,17 @@ pub struct StateKey {
 impl StateKey {
     /// The shard that it belongs to.
     pub fn shard(&self) -> ShardId {
-        // A user's name holds no slash, so no two keys give the same text.
+        // A user name contains no slash, so different keys give different texts.
         let text = format!("{}/{}", self.user, self.key);
         ShardId((xxh3_64(text.as_bytes()) % u64::from(SHARDS)) as u16)
     }
 
-    /// Whether a user may have the key.
+    /// Whether this is a valid key for a user's value.
     pub fn is_valid(&self) -> bool {
         (1..=MAX_KEY).contains(&self.key.len()) && !self.key.contains('\0')
     }
 
-    /// Whether a tree of files is kept there.
+    /// Whether the key stores part of a file tree.
     pub fn is_of_files(&self) -> bool {
         let rest = self.key.strip_prefix(FILES);
         rest.is_some_and(|rest| (1..MAX_KEY).contains(&rest.len()) && !rest.contains('\0'))
@@ -107,60 +106,58 @@ impl std::fmt::Display for ShardId {
     }
 }
 
-/// Who holds a shard, as all nodes agree.
+/// The primary and replicas of a shard, as stored in Raft.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct ShardEntry {
-    /// Grows by one with every new owner, from 1.
+    /// Starts at 1 and increases with every new primary.
     pub epoch: u64,
-    /// Grows with every change of any of this; a change names the one it was made from.
+    /// Increases with every change to this entry. Changes are conditional on it.
     pub revision: u64,
-    /// Who serves it. Always in the in-sync set.
+    /// The primary, which serves the shard. It is always in the in-sync set.
     pub owner: NodeId,
-    /// Who has every acknowledged write. Changed by Raft only.
+    /// The replicas that have every acknowledged write. It changes only through Raft.
     pub in_sync: Vec<NodeId>,
-    /// Who should have a copy; the first should own it.
+    /// The nodes that should have a replica. The first is the preferred primary.
     pub targets: Vec<NodeId>,
 }
 
 impl ShardEntry {
-    /// Fewest members of the in-sync set with which a write is acknowledged: a majority of the
-    /// copies that there should be.
+    /// The minimum size of the in-sync set for acknowledging writes: a majority of the targets.
     pub fn quorum(&self) -> usize {
         self.targets.len() / 2 + 1
     }
 }
 
-/// A change of one shard, made from the state with this revision; refused from any other.
+/// A change to one shard, which is rejected unless the shard has the expected revision.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct ShardChange {
-    /// Which.
     pub shard: ShardId,
-    /// The revision that it was made from; 0 when the shard was nobody's yet.
+    /// 0 if the shard has not been created yet.
     pub was: u64,
-    /// What is to be done.
     pub step: ShardStep,
 }
 
-/// What happens to a shard.
+/// An operation on a shard's entry.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum ShardStep {
-    /// It is made, empty, on these nodes; the first owns it. All of them are in sync.
+    /// Creates an empty shard on these nodes. The first is the primary, and all are in sync.
     Found { targets: Vec<NodeId> },
-    /// Others should have it, or another should own it.
+    /// Changes which nodes should have a replica, or which should be the primary.
     Aim { targets: Vec<NodeId> },
-    /// This member of the in-sync set owns it from now on; the epoch grows. By the leader after
-    /// the owner's session ended, or by the owner itself, which hands over.
+    /// Makes this in-sync replica the primary, in the next epoch. It is proposed by the leader
+    /// after the primary's session has ended, or by the primary to hand over.
     Promote { owner: NodeId },
-    /// A copy has caught up and is in the set from now on. By the owner only.
+    /// Adds a replica that has caught up to the in-sync set. Only the primary may propose it.
     Admit { node: NodeId },
-    /// A member leaves the set: its session ended, its disk failed, or it is not a target any more.
-    /// Refused for the owner, and when fewer than the quorum would be left.
+    /// Removes a replica from the in-sync set because its session ended, its disk failed, or it is
+    /// no longer a target. It is rejected for the primary, or if fewer than the quorum would
+    /// remain.
     Drop { node: NodeId },
 }
 
-/// Changes of shards; each is made or refused on its own.
+/// A batch of changes, each of which is applied or rejected independently.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct ShardCommand {
-    /// Most: [`SHARDS`].
+    /// At most [`SHARDS`].
     pub changes: Vec<ShardChange>,
 }

@@ -1,9 +1,8 @@
-//! The global tier of the state: what a node asks the owner of a key, and its answers.
+//! The global tier of the state: requests to the primary (owner) of a key, and its responses.
 //!
-//! An operation is one request, with at most [`MAX_PIECE`] bytes of the value beside it. What is
-//! larger goes piece by piece: a pull names the version that its first piece was read at, a push
-//! stages its pieces and then commits them.
-// rkyv's derive makes fields of its own for the variants below, without a word on them.
+//! One request or response carries at most [`MAX_FRAGMENT`] bytes of a value in its body. Larger
+//! transfers are split into fragments. A pull reads all fragments at the version of the first, and
+//! a push stages its fragments and then commits them atomically.
 
 use std::time::Duration;
 
@@ -16,22 +15,24 @@ use super::records::{CallRow, ListRows, RowAnswer, RowRequest};
 use super::shards::{ShardSet, StateKey};
 use crate::id::NodeId;
 
-/// A chunk, in bytes: what changes are counted in.
+/// The size of a chunk, which is the unit of change detection, in bytes.
 pub const CHUNK: u64 = 4 << 10;
-/// Most bytes of a value in one message.
+/// Maximum number of bytes of a value in one message.
 pub const MAX_PIECE: usize = 1 << 20;
-/// Most bytes that are held back for one push.
+/// Maximum number of bytes staged for one push.
 pub const MAX_STAGED: u64 = 16 << 30;
-/// Most extents in one message: with [`MAX_PIECE`] bytes they are one message between copies.
+/// Maximum number of extents in one message. Together with [`MAX_FRAGMENT`] bytes of data, they fit
+/// into one message between replicas.
 pub const MAX_EXTENTS: usize = 1 << 11;
-/// Most values that one answer lists.
+/// Maximum number of values in one page of a listing.
 pub const MAX_LISTED: u32 = 1_000;
-/// Most users that one question is about.
+/// Maximum number of users in one usage request.
 pub const MAX_USERS: usize = 1_000;
-/// Longest value, in bytes.
+/// Maximum size of a value, in bytes.
 pub const MAX_VALUE: u64 = 1 << 40;
 
-/// How long after a question the answer to [`ValueOp::Watch`] can be relied on. A change may have to wait for that.
+/// The duration of the read lease that [`ValueOp::LeasedStat`] grants, counted from when the
+/// request was sent. A write may have to wait for it to expire.
 pub const PROMISE: Duration = Duration::from_millis(10);
 
 /// A version of a value.
@@ -41,113 +42,114 @@ pub const PROMISE: Duration = Duration::from_millis(10);
 pub struct ValueVersion {
     /// Differs for each creation of a key.
     pub generation: u64,
-    /// Grows with each change, also from one generation to the next.
+    /// Increases with each change, even across generations.
     pub seq: u64,
 }
 
 impl ValueVersion {
-    /// Whether the value was made by the change that gave it this version.
+    /// Whether this version is the one with which the value was created.
     pub fn is_first(self) -> bool {
         self.generation & ((1 << 40) - 1) == self.seq
     }
 }
 
-/// Names a write among those to its shard, so that a repeat is recognised, also by a new owner.
-/// Numbers of a session grow; those under way are less than [`WRITE_WINDOW`] apart.
+/// Identifies a write to a shard, so that a retry is deduplicated even after a failover. The
+/// numbers of a session's writes in flight are less than [`WRITE_WINDOW`] apart.
 #[derive(
     Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug,
 )]
 pub struct WriteId {
     /// The writing node's session.
     pub session: SessionId,
-    /// Grows with each write of the session to the shard, from 1. Older nodes count their writes to
-    /// all shards in one.
+    /// Counts the session's writes to the shard, from 1. Older nodes use one counter for all
+    /// shards.
     pub number: u64,
-    /// Every lower number is answered: what was kept of those may be forgotten.
+    /// All lower numbers have received their responses, which the shard may therefore forget.
     pub settled: u64,
 }
 
-/// How far a write may be ahead of the first that is not answered.
+/// How far a write's number may be ahead of the oldest write without a response.
 pub const WRITE_WINDOW: u64 = 4_096;
 
 /// A range of bytes of a value.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ByteExtent {
-    /// From here.
     pub off: u64,
-    /// So many bytes.
     pub len: u64,
 }
 
 impl ByteExtent {
-    /// The end; `None` when it is not a number.
+    /// The end offset, or `None` on overflow.
     pub fn end(&self) -> Option<u64> {
         self.off.checked_add(self.len)
     }
 }
 
-/// What a node asks the owner of `key`.
+/// A request to the primary of `key`.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct OwnerRequest {
-    /// Of which value.
     pub key: StateKey,
-    /// The asking call holds the key's global lock.
+    /// Set if the requesting call holds the key's global lock.
     pub proof: Option<LockProof>,
-    /// What.
     pub op: ValueOp,
-    /// Longest that the owner may take, in milliseconds.
+    /// The time within which the primary must respond, in milliseconds.
     pub wait_ms: u32,
 }
 
 /// An operation on one value.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum ValueOp {
-    /// What there is. Answered by [`OwnerAnswer::Stat`].
+    /// Reads the metadata. The response is [`OwnerResponse::Stat`].
     Stat,
-    /// Bytes. Answered by [`OwnerAnswer::Pulled`].
+    /// Reads data. The response is [`OwnerResponse::Pulled`].
     Pull(PullOp),
-    /// The first `most` elements appended since the last clear, at most [`MAX_PIECE`] bytes from
-    /// `off` on of them. Answered by [`OwnerAnswer::Pulled`], its extent counted from the first.
+    /// Reads up to [`MAX_FRAGMENT`] bytes, from offset `off`, of the first `limit` elements
+    /// appended since the last clear. The response is [`OwnerResponse::Pulled`], whose extent is
+    /// relative to the first element.
     Appended { most: u64, off: u64, at: Option<ValueVersion> },
-    /// A change. Answered by [`OwnerAnswer::Written`].
+    /// Changes the value. The response is [`OwnerResponse::Written`].
     Write { id: WriteId, write: WriteOp },
-    /// What there is of a value of files, which nobody else hears to be newer within [`PROMISE`] of the question by
-    /// this node. Answered by [`OwnerAnswer::Watched`].
+    /// Reads the metadata of a file tree's value, with a read lease for `node`: no other node
+    /// observes a newer version within [`READ_LEASE_DURATION`] of the request. The response is
+    /// [`OwnerResponse::LeasedStat`].
     Watch { node: NodeId },
-    /// About an accepted call. Answered by [`OwnerAnswer::Row`].
+    /// An operation on a durable call. The response is [`OwnerResponse::Row`].
     Row(Box<RowRequest>),
 }
 
-/// Bytes of a value, as of one version.
+/// Reads a range of a value at a single version.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct PullOp {
-    /// The whole of what is wanted; the answer has what fits.
+    /// The whole range to read. The response covers as much of it as fits.
     pub range: ByteExtent,
-    /// Only chunks that changed after this version, if it is of this generation.
+    /// Restricts the response to chunks changed after this version, if it is of the current
+    /// generation.
     pub since: Option<ValueVersion>,
-    /// These chunks also (first chunk and number), whether they changed or not.
+    /// Ranges of chunks (first and count) to include even if they have not changed.
     pub also: Vec<(u64, u64)>,
-    /// Read as of this version: that of an earlier piece. [`OpRefusal::Again`] when it is too old.
+    /// The version to read at, from an earlier fragment. If it is no longer available, the response
+    /// is [`OpRejection::Retry`].
     pub at: Option<ValueVersion>,
 }
 
-/// A change of one value. The bytes are beside the message, one extent after the other.
+/// A change to one value. The body has the data of the extents, in order.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum WriteOp {
-    /// Makes it, zeros of this length. [`OpRefusal::Exists`].
+    /// Creates the value as this many zero bytes, or fails with [`OpRejection::Exists`].
     Create { len: u64 },
-    /// Holds bytes back until [`WriteOp::Push`] names them, by the number of the first such write
-    /// of this push. Given up when the session ends, or 60 s after the last, which may have none.
+    /// Stages data for a later [`WriteOp::Push`]. `push` is the number of the first `Stage` write
+    /// of that push. The data is discarded when the session ends, or 60 s after the last `Stage`,
+    /// which may be empty.
     Stage { push: u64, extents: Vec<ByteExtent> },
-    /// Writes these bytes, and those staged, all at once.
+    /// Atomically writes the body and any staged data.
     Push(PushOp),
-    /// Appends one element; makes the value if there is none.
+    /// Appends one element, creating the value if necessary.
     Append,
-    /// Forgets what was appended: the value has no bytes from then on.
+    /// Discards all appended elements, which leaves the value empty.
     ClearAppended,
-    /// Removes it.
+    /// Deletes the value if the precondition holds.
     Delete { only: WriteCondition },
-    /// Gives up what was held back for this push.
+    /// Discards the data staged for this push.
     Unstage { push: u64 },
     /// Like `Append`, but allowed when the quota is exhausted. Only for the log of a file tree,
     /// whose records may be the removals that free the quota.
@@ -157,57 +159,50 @@ pub enum WriteOp {
 /// See [`WriteOp::Push`].
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct PushOp {
-    /// What was staged before under this number.
+    /// The `push` number of the staged data to commit.
     pub staged: Option<u64>,
-    /// The bytes beside the message.
+    /// The extents of the body.
     pub extents: Vec<ByteExtent>,
-    /// The length from then on; else it grows as far as the extents need. With `create` and without
-    /// `replace`, a value that is there already does not get shorter.
+    /// The new length. By default, the value grows as far as the extents require. With `create` and
+    /// without `replace`, an existing value never shrinks.
     pub len: Option<u64>,
-    /// Makes the value if there is none.
+    /// Whether to create the value if it does not exist.
     pub create: bool,
-    /// Every byte that is not written is zero from then on.
+    /// Whether to zero every byte that is not written.
     pub replace: bool,
-    /// What must be there.
     pub only: WriteCondition,
 }
 
-/// What must be there for a write to be done.
+/// The precondition of a write.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WriteCondition {
-    /// Anything.
+    /// The write is unconditional.
     Any,
-    /// This generation; else [`OpRefusal::Stale`].
+    /// The value has this generation; otherwise [`OpRejection::Stale`].
     Generation(u64),
-    /// This version; else [`OpRefusal::Mismatch`].
+    /// The value has this version; otherwise [`OpRejection::Mismatch`].
     Version(ValueVersion),
-    /// Any value; else [`OpRefusal::Mismatch`].
+    /// The value exists; otherwise [`OpRejection::Mismatch`].
     Exists,
-    /// None; else [`OpRefusal::Mismatch`].
+    /// The value does not exist; otherwise [`OpRejection::Mismatch`].
     Missing,
 }
 
-/// The answer to an [`OwnerRequest`].
+/// The response to an [`OwnerRequest`].
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum OwnerAnswer {
-    /// To [`ValueOp::Stat`].
     Stat(ValueStat),
-    /// To [`ValueOp::Pull`] and [`ValueOp::Appended`].
     Pulled(PulledBytes),
-    /// To [`ValueOp::Write`].
     Written(WriteOutcome),
-    /// Not done.
     Refused(OpRefusal),
-    /// To [`ValueOp::Watch`].
     Watched(ValueStat),
-    /// To [`ValueOp::Row`]; bytes of the call are beside it.
+    /// The body has data from the call's spec or outcome.
     Row(Box<RowAnswer>),
 }
 
-/// What there is of a value.
+/// The metadata of a value.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct ValueStat {
-    /// Now.
     pub version: ValueVersion,
     /// In bytes.
     pub len: u64,
@@ -217,119 +212,117 @@ pub struct ValueStat {
     pub token: u64,
 }
 
-/// Bytes of a value; they are beside the message, one extent after the other.
+/// Data of a value. The body has the data of the extents, in order.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct PulledBytes {
-    /// All the bytes are as of this version.
+    /// The version at which all the data was read.
     pub version: ValueVersion,
-    /// The value's length then.
+    /// The value's length at that version.
     pub len: u64,
-    /// What is here: whole chunks, but for the end of the value. What was asked for and lies
-    /// before the end of `done` and is not here has not changed.
+    /// Whole chunks, except at the end of the value. Requested data before `next_offset` that no
+    /// extent covers has not changed.
     pub extents: Vec<ByteExtent>,
-    /// The range is dealt with up to here; ask again from here on.
+    /// The offset up to which the range has been covered, and from which the next request
+    /// continues.
     pub done: u64,
 }
 
-/// What came of a write.
+/// The result of a successful write.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct WriteOutcome {
-    /// The value from then on; of a deletion, what was deleted.
+    /// The new version, or for a deletion the version that was deleted.
     pub version: ValueVersion,
-    /// Its length.
+    /// The value's length at that version.
     pub len: u64,
-    /// Where an appended element lies.
+    /// The offset of an appended element.
     pub at: u64,
-    /// The chunks that were written in part, and the hash of what they hold now.
+    /// The partially written chunks, with the hashes of their new contents.
     pub parts: Vec<(u64, u128)>,
 }
 
-/// Why an operation was not done.
+/// Why an operation was rejected.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum OpRefusal {
-    /// There is no such value.
+    /// The value does not exist.
     Missing,
-    /// There is one already.
+    /// The value already exists.
     Exists,
-    /// It was deleted, and perhaps made again.
+    /// The value was deleted, and may have been recreated.
     Stale,
-    /// The condition of the write does not hold; the value is at this version, if there is one.
+    /// The write's precondition does not hold. The field is the current version, if the value
+    /// exists.
     Mismatch(Option<ValueVersion>),
-    /// The version to read at is too old.
+    /// The version to read or the staged data is no longer available, so the transfer must restart.
     Again,
-    /// A call holds the write lock, and this is not by it.
+    /// Another call holds the write lock.
     Locked,
-    /// The lock was lost: a later holder was here.
+    /// The request's fencing token is out of date.
     LockLost,
-    /// A read lock allows no writes.
+    /// A read lock does not permit writes.
     ReadLock,
-    /// The node does not own the shard; look at the table again.
+    /// The node is not the shard's primary. The sender should consult the shard table again.
     NotOwner,
-    /// It cannot be made durable now, and why. It may or may not be done later: repeat it under
-    /// the same number.
+    /// The write cannot be made durable now, for this reason. It may still take effect, so it must
+    /// be retried with the same id.
     Unavailable(String),
     /// The disk is full.
     NoSpace,
-    /// The user's quota is used up, or the value too long.
+    /// The user's quota is exhausted, or the value is too large.
     TooBig(String),
-    /// What no honest node asks.
+    /// The request is invalid; a correct node never sends it.
     Invalid(String),
 }
 
-/// Lists values on the shards that a node owns.
+/// Lists the values on the shards of which a node is the primary.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct ListValues {
-    /// Whose; all users' when empty.
+    /// Empty for all users.
     pub user: String,
-    /// Keys that begin so.
+    /// Only keys with this prefix.
     pub prefix: String,
-    /// Keys behind this one, in order of (user, key).
+    /// Only keys after this one, ordered by user and key.
     pub after: Option<StateKey>,
-    /// At most so many.
     pub most: u32,
 }
 
-/// One value in a list.
+/// An entry of a listing.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct ListedValue {
-    /// Its name.
     pub key: StateKey,
-    /// What there is.
     pub stat: ValueStat,
 }
 
-/// A question to a node.
+/// A request to a node's state service.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum NodeQuestion {
-    /// To the owner of a key.
+    /// An operation for the primary of a key.
     Ask(OwnerRequest),
-    /// To a node that owns shards.
     List(ListValues),
-    /// Whether the node holds a local copy of a key.
+    /// Queries whether the node has this value cached.
     Copy(StateKey),
-    /// What these users have on the node's shards, and what they have on the asker's, in bytes; at
-    /// most [`MAX_USERS`].
+    /// Exchanges storage usage. It has the bytes of up to [`MAX_USERS`] users on the sender's
+    /// shards, and requests their bytes on the receiver's.
     Usage(Vec<(String, u64)>),
-    /// Accepted calls on the node's shards.
+    /// Lists the durable calls on the node's shards.
     Rows(ListRows),
 }
 
-/// The answer to a [`NodeQuestion`].
+/// The response to a [`StateNodeRequest`].
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum NodeAnswer {
-    /// To [`NodeQuestion::Ask`].
+    /// The response of the primary of a key.
     Answer(OwnerAnswer),
-    /// To [`NodeQuestion::List`]: in order, and of which shards.
+    /// The values in order, and the shards that the listing covers.
     Listed { values: Vec<ListedValue>, shards: ShardSet },
-    /// To [`NodeQuestion::Copy`]: bytes resident, if there is a copy, and whether it is mapped.
+    /// If the value is cached: its resident bytes, and whether it is mapped.
     Copy(Option<(u64, bool)>),
-    /// To [`NodeQuestion::Usage`]: bytes, of each.
+    /// The bytes used by each of the requested users.
     Usage(Vec<u64>),
-    /// To [`NodeQuestion::Rows`], and of which shards.
+    /// The rows, and the shards that the listing covers.
     Rows(Vec<CallRow>, ShardSet),
 }
 
-/// The hash of a chunk: of [`CHUNK`] bytes, those past the end of the value being zeros.
+/// The hash of a chunk, which is padded with zeros to [`CHUNK`] bytes at the end of a value.
 pub fn chunk_hash(bytes: &[u8]) -> u128 {
     const LEN: usize = CHUNK as usize;
     match bytes.len() {

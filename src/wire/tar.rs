@@ -11,9 +11,10 @@ use tar_core::{EntryBuilder, EntryType, HEADER_SIZE, PaxExtensions, SparseEntry}
 
 /// The end-of-archive marker.
 pub const END: [u8; 2 * HEADER_SIZE] = [0; 2 * HEADER_SIZE];
-/// Most bytes of the headers of one member, which are held in memory: long names, pax records and the sparse map.
+/// Maximum size of one member's headers, which are held in memory: long names, pax records and the
+/// sparse map.
 const MAX_HEADERS: u32 = 4 << 20;
-/// Most data regions of a sparse member.
+/// Maximum number of data regions in a sparse member.
 const MAX_REGIONS: usize = 100_000;
 const SECOND: u64 = 1_000_000_000;
 /// The magic numbers of compressed streams.
@@ -75,9 +76,8 @@ pub enum TarKind {
 pub struct TarMember {
     /// Its path as the archive spells it, which may be absolute or contain `..`; see [`relative`].
     pub path: String,
-    /// What it is.
     pub kind: TarKind,
-    /// Its permissions.
+    /// POSIX permission bits.
     pub mode: u32,
     /// The length of its content, including the holes of a sparse file.
     pub size: u64,
@@ -125,7 +125,7 @@ impl TarMember {
 
 /// The number of zeros that follow a content of this size.
 pub fn padding(size: u64) -> usize {
-    let last = usize::try_from(size % HEADER_SIZE as u64).unwrap_or_default();
+    let last = (size % HEADER_SIZE as u64) as usize;
     (HEADER_SIZE - last) % HEADER_SIZE
 }
 
@@ -135,7 +135,7 @@ pub fn relative(path: &str) -> Option<String> {
     (!parts.contains(&"..")).then(|| parts.join("/"))
 }
 
-/// What comes next in an archive.
+/// An item that [`TarReader`] produces.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TarPiece {
     /// A member begins. Its content follows as `Bytes` and `Hole`, [`TarMember::size`] bytes in all.
@@ -208,12 +208,13 @@ impl TarReader {
         self.is_closed = true;
     }
 
-    /// The number of bytes that were taken and not yet read.
+    /// The number of bytes that have been fed but not yet read.
     pub fn buffered(&self) -> usize {
         self.input.len()
     }
 
-    /// The next piece, or `None` if more input is needed, which is never so after [`close`](Self::close).
+    /// The next event, or `None` if more input is needed, which never happens after
+    /// [`close`](Self::close).
     pub fn next_piece(&mut self) -> Result<Option<TarPiece>, TarError> {
         let next = match self.advance() {
             Ok(None) if self.is_closed && self.parts.is_empty() && self.input.is_empty() => {

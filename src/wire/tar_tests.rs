@@ -1,4 +1,5 @@
-//! The reader on input in pieces, and on damage. The tests of `cluster::files::archives` compare it with GNU tar.
+//! Tests of the reader with fragmented and damaged input. `cluster::files::archives` compares it
+//! with GNU tar.
 
 use super::*;
 
@@ -7,7 +8,7 @@ fn member(path: &str, kind: TarKind, size: u64, modified: u64) -> TarMember {
 }
 
 fn members() -> Vec<TarMember> {
-    let long = format!("{}line\nbreak", "folder/".repeat(20));
+    let long = format!("{}line\nbreak", "subdir/".repeat(20));
     vec![
         member("a/", TarKind::Folder, 0, 5 * SECOND),
         member("a/empty", TarKind::File, 0, 1_700_000_000 * SECOND + 7),

@@ -1,9 +1,9 @@
-//! Tokens as text: what a user shows.
+//! The text form of the tokens with which users authenticate.
 
-/// What a token begins with, so that people and scanners of secrets know it.
+/// The prefix by which people and secret scanners can recognise a token.
 pub const PREFIX: &str = "faasm_";
 
-/// A new token: 256 random bits.
+/// Generates a token with 256 random bits.
 pub fn draw() -> String {
     let bits: [u8; 32] = rand::random();
     let hex = bits.iter().map(|byte| format!("{byte:02x}"));

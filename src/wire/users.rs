@@ -1,5 +1,4 @@
-//! Users of a cluster, their roles, quotas and tokens.
-// rkyv's derive makes fields of its own for the variants below, without a word on them.
+//! The users of a cluster, with their roles, quotas and tokens.
 
 use std::sync::Arc;
 
@@ -22,9 +21,9 @@ use super::members::TokenHash;
 )]
 #[serde(rename_all = "kebab-case")]
 pub enum UserRole {
-    /// Everything: nodes, users, certificates, and every user's functions and calls.
+    /// May manage nodes, users and certificates, and access every user's functions and calls.
     Admin,
-    /// What is its own: functions, calls, logs and outputs.
+    /// May access only their own functions, calls, logs and outputs.
     User,
 }
 
@@ -35,7 +34,7 @@ impl std::str::FromStr for UserRole {
         match s.trim().to_ascii_lowercase().as_str() {
             "admin" => Ok(Self::Admin),
             "user" => Ok(Self::User),
-            _ => Err(format!("`{s}` is no role: use admin or user")),
+            _ => Err(format!("invalid role `{s}`; use admin or user")),
         }
     }
 }
@@ -49,7 +48,7 @@ impl std::fmt::Display for UserRole {
     }
 }
 
-/// Limits of one user; 0 means none beside the cluster's own.
+/// The limits of one user. 0 means that only the cluster's own limits apply.
 #[derive(
     Archive,
     Serialize,
@@ -66,117 +65,105 @@ impl std::fmt::Display for UserRole {
 )]
 #[serde(default, deny_unknown_fields)]
 pub struct UserQuotas {
-    /// Functions registered, in the whole cluster.
+    /// Maximum number of registered functions in the cluster.
     pub functions: u32,
-    /// Bytes of the modules registered, in the whole cluster.
+    /// Maximum total size of the registered modules in the cluster, in bytes.
     pub bytes: u64,
-    /// Calls alive at once, on each node.
+    /// Maximum number of concurrent calls on each node.
     pub running: u32,
-    /// Requests a second, at each node.
+    /// Maximum number of requests per second to each node.
     pub requests: u32,
 }
 
-/// A token as the cluster knows it.
+/// The stored form of a user's token.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct UserToken {
-    /// Of its text.
     pub hash: TokenHash,
-    /// What people call it; may be empty.
+    /// A description for humans, which may be empty.
     pub label: String,
-    /// When it was made, in milliseconds since 1970.
+    /// The creation time, in milliseconds since 1970.
     pub created_ms: u64,
-    /// When it ends, in milliseconds since 1970; 0 means never.
+    /// The expiry time, in milliseconds since 1970, or 0 for never.
     pub expires_ms: u64,
 }
 
-/// What an admin says of a user beside its limits. Kept as JSON, so that later versions may add to it.
+/// The settings that an admin defines for a user, besides the quotas.
 #[derive(serde::Serialize, serde::Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(default, deny_unknown_fields)]
 pub struct UserSettings {
-    /// What its functions may connect to; without it the cluster's setting counts.
+    /// The network destinations that the user's functions may connect to. By default, the cluster's
+    /// setting applies.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network: Option<Vec<String>>,
 }
 
 impl UserSettings {
-    /// Longest text of all, in bytes: it is an entry of Raft's log.
+    /// Maximum size of the JSON form, in bytes, because it is part of a Raft log entry.
     pub const MAX: usize = 12 << 10;
 
-    /// As text.
+    /// The stored form. It is JSON so that later versions can add fields.
     pub fn to_json(&self) -> String {
-        serde_json::to_string(self).unwrap_or_default()
+        serde_json::to_string(self).expect("settings contain only strings")
     }
 
-    /// From that.
+    /// Parses the stored form.
     pub fn from_json(text: &str) -> Result<Self, String> {
         if text.len() > Self::MAX {
-            return Err(format!("{} bytes of settings; at most {}", text.len(), Self::MAX));
+            let (len, max) = (text.len(), Self::MAX);
+            return Err(format!("the user settings take {len} bytes, but the limit is {max}"));
         }
-        serde_json::from_str(text).map_err(|error| error.to_string())
+        serde_json::from_str(text).map_err(|error| format!("invalid user settings: {error}"))
     }
 }
 
-/// A change of a user's settings.
+/// Replaces a user's settings.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct UserSettingsPut {
-    /// The user.
     pub name: String,
-    /// All of its settings, as JSON.
+    /// All settings, as JSON.
     pub settings: String,
 }
 
-/// A user.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct UserEntry {
-    /// What it may do.
     pub role: UserRole,
-    /// Its limits.
     pub quotas: UserQuotas,
-    /// When it was made, in milliseconds since 1970.
+    /// The creation time, in milliseconds since 1970.
     pub created_ms: u64,
-    /// Its tokens.
     pub tokens: Vec<UserToken>,
-    /// What an admin says of it beside that. Travels by itself: older logs have none.
+    /// Serialized separately, because entries in existing logs do not have this field.
     #[rkyv(with = rkyv::with::Skip)]
     pub settings: Arc<UserSettings>,
 }
 
-/// A change of the users.
+/// A command of the user table.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum UserCommand {
-    /// Make a user, or change its role and quotas; its tokens stay.
+    /// Creates a user, or changes the role and quotas of an existing one, whose tokens are kept.
     Put {
-        /// Its name.
         name: String,
-        /// Its role.
         role: UserRole,
-        /// Its limits.
         quotas: UserQuotas,
-        /// Now, in milliseconds since 1970.
+        /// The current time, in milliseconds since 1970.
         now_ms: u64,
-        /// Whether it must be new.
+        /// Whether to reject the command if the user exists.
         new: bool,
     },
-    /// Remove a user with its tokens and functions.
+    /// Removes a user with their tokens and functions.
     Remove {
-        /// Its name.
         name: String,
     },
-    /// Give a user a token.
+    /// Adds a token to a user.
     PutToken {
-        /// The user.
         name: String,
-        /// The token.
         token: UserToken,
     },
-    /// Revoke a user's token by its name (see [`TokenHash::name`]), or all for an empty one.
+    /// Revokes one or all tokens of a user.
     RemoveToken {
-        /// The user.
         name: String,
-        /// The token's name.
+        /// The token's [`TokenHash::short_id`], or empty for all tokens.
         token: String,
     },
-    // Boxed: the entries of older logs keep their layout.
-    /// Replace the settings of a user.
+    // Boxed to preserve the layout of entries in existing logs.
     PutSettings(Box<UserSettingsPut>),
 }
