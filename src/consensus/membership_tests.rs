@@ -142,14 +142,14 @@ async fn a_removal_that_would_leave_no_majority_is_refused() {
     cluster.until("the sessions of the dead are over", gone).await;
     let refused = cluster.change(leader.0, remove(well)).await;
     let CommandResponse::Refused(why) = refused else { panic!("{refused:?}") };
-    assert!(why.contains(&format!("n{well} cannot be removed now")), "{why}");
-    assert!(why.contains(&format!("are down (n{dead})")), "{why}");
+    assert!(why.contains(&format!("cannot remove node n{well} now")), "{why}");
+    assert!(why.contains(&format!("down (n{dead})")), "{why}");
     assert_eq!(cluster.change(well, remove(dead)).await, CommandResponse::Done);
     cluster.until("the dead one is out", |c| c.node(well).drained(NodeId(dead))).await;
     assert_eq!(cluster.change(well, remove(4)).await, CommandResponse::Done);
     let refused = cluster.change(leader.0, remove(well)).await;
     let CommandResponse::Refused(why) = refused else { panic!("{refused:?}") };
-    assert!(why.contains("only copy in sync"), "{why}");
+    assert!(why.contains("only in-sync replica"), "{why}");
     cluster
         .until("the other one should have all", |c| {
             let aimed = |shard: &Arc<ShardEntry>| shard.targets.contains(&leader);

@@ -369,7 +369,7 @@ mod tests {
             .collect();
         let said = where_waited(ends.iter().map(|(rank, error)| (*rank, error)));
         let expected = "; ranks 0, 1, 2, 4, 5, 6, 7, 8 and 3 more waited in MPI_Recv\
-                        ; rank 3 waited in no call of MPI";
+                        ; rank 3 waited in non-MPI code";
         assert_eq!(said, expected);
         assert_eq!(where_waited(std::iter::once((0, &CallError::new(Errno::Failed, "x")))), "");
     }

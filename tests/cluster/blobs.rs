@@ -112,7 +112,7 @@ fn in_a_bucket() {
     if !is_child() {
         return;
     }
-    assert_refused(&s3_options("elsewhere"), true, "there is no such bucket");
+    assert_refused(&s3_options("elsewhere"), true, "the bucket does not exist");
     assert_refused(&s3_options("blobs"), false, "AWS_ACCESS_KEY_ID is not set");
 
     let cluster = Processes::with_options(3, &s3_options("blobs"));

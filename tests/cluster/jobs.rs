@@ -120,7 +120,7 @@ fn a_job_ends_as_its_ranks_do() {
         text
     };
     assert_eq!(ends(0, &["exit", "0", "0"]), "");
-    assert!(ends(7, &["exit", "7", "3"]).contains("ended with 7"));
+    assert!(ends(7, &["exit", "7", "3"]).contains("exited with code 7"));
     assert!(ends(3, &["abort", "3", "1"]).contains("rank 1 called MPI_Abort with 3"));
     assert!(ends(9, &["leave", "9", "2"]).contains("rank 2"));
     // Without MPI_Finalize even 0 is a failure, as a trap is.
@@ -263,7 +263,7 @@ fn a_job_whose_ranks_wait_for_ever_ends_at_its_deadline_and_says_where_they_were
     let query = "mpi=4&hosts=n1:2,n2:2&timeout=2s";
     let said = |text: &str| {
         let named = ["ranks 0, 2 waited in MPI_Recv", "rank 1 waited in MPI_Barrier"];
-        let named = named.iter().chain(&["rank 3 waited in no call of MPI"]);
+        let named = named.iter().chain(&["rank 3 waited in non-MPI code"]);
         named.filter(|named| !text.contains(**named)).copied().collect::<Vec<_>>()
     };
     let answer = cluster.invoke(1, "stuck", query, b"");
@@ -384,14 +384,14 @@ fn a_job_waits_in_line_for_room_and_says_so() {
     let second = cluster.submit(1, "job", "mpi=20&timeout=60s&arg=ring", b"");
     let third = cluster.submit(1, "job", "mpi=2&timeout=60s&arg=ring", b"");
     wait_for("the second says that it waits", PATIENCE, || {
-        job(&cluster, 2, &second).note.contains("waits for 20 places").then_some(())
+        job(&cluster, 2, &second).note.contains("waiting for capacity for 20 ranks").then_some(())
     });
     let ps = String::from_utf8(cluster.faasm(&["ps"]).stdout).expect("text");
-    assert!(ps.contains("waits for 20 places"), "{ps}");
-    assert!(job(&cluster, 2, &third).note.contains("waits behind 1"), "in the order of asking");
+    assert!(ps.contains("waiting for capacity for 20 ranks"), "{ps}");
+    assert!(job(&cluster, 2, &third).note.contains("waiting behind 1 job"), "in the order of asking");
     assert_eq!(cluster.record(1, &second, "0s").phase, "queued");
     let late = cluster.invoke(1, "job", "mpi=20&timeout=1s&arg=ring", b"");
-    assert!(late.text().contains("waits"), "{}", late.text());
+    assert!(late.text().contains("waiting"), "{}", late.text());
     cluster.ask(1, &format!("DELETE /v1/calls/{first}"), b"");
     for call in [second, third] {
         assert_eq!(cluster.record(2, &call, "20s").result, Some(0));

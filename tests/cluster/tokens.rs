@@ -40,7 +40,7 @@ fn a_cluster_on_loopback_is_open_until_it_has_a_user() {
         &["user", "token", "admin", "--all"],
     ] {
         let output = cluster.faasm(args);
-        assert!(!output.status.success() && err(&output).contains("make another"), "{args:?}");
+        assert!(!output.status.success() && err(&output).contains("create another"), "{args:?}");
     }
     // Tokens that end do.
     let short = cluster.done(&["user", "token", "alice", "--expires", "1s"]);
@@ -85,7 +85,7 @@ fn a_user_has_what_its_quotas_say_and_the_others_are_not_touched() {
 
     let running: Vec<String> = (0..3).map(|_| dave.submit(1, "sleep", "arg=600000")).collect();
     let fourth = dave.invoke(1, "sleep", "arg=1", b"");
-    refused(&fourth, 429, "3 calls alive");
+    refused(&fourth, 429, "3 concurrent calls");
     assert_eq!(fourth.header("retry-after"), "1");
     assert_eq!(erin.invoke(1, "sleep", "arg=1", b"").status, 200);
     cluster.done(&["user", "set", "dave", "--running", "4"]);

@@ -204,7 +204,7 @@ async fn a_hello_that_is_none_or_never_comes_is_refused() {
     let (mut send, _recv) = conn.open_bi().await.unwrap();
     send.write_all(b"GET / HTTP/1.1\r\n").await.unwrap();
     let (code, reason) = closed(&conn).await;
-    assert!(reason.contains("does not begin as"), "{reason}");
+    assert!(reason.contains("not a faasm node"), "{reason}");
     assert_eq!(code, CloseCode::Refused.into());
 
     let (_, conn) = stranger(&authority, &victim).await;

@@ -174,7 +174,7 @@ fn paths_lead_where_they_do_on_the_users_machine() {
     fs::write(above.join("other"), "not named").expect("it is written");
     fs::write(at.join("other"), "of this run").expect("it is written");
     let (_, said) = does(&["0:copy:../other:x", "1:copy:params.txt:../other"]);
-    assert_eq!(said.matches("faasm: ../other is outside").count(), 2, "{said}");
+    assert_eq!(said.matches("faasm: cannot open ../other: it is outside").count(), 2, "{said}");
     assert_eq!(
         (text(above.join("other")), text(at.join("other"))),
         pair("not named", "of this run")

@@ -109,8 +109,8 @@ static void says_what_is_wrong(void)
     CHECK(dlopen("libplugin.so", 0) == NULL && says("invalid mode"));
     CHECK(dlopen("/plugins", RTLD_NOW) == NULL && says("/plugins: cannot open"));
     CHECK(dlopen("bad/empty.so", RTLD_NOW) == NULL && says("bad/empty.so"));
-    CHECK(dlopen("bad/text.so", RTLD_NOW) == NULL && says("no WebAssembly"));
-    CHECK(dlopen("bad/program.so", RTLD_NOW) == NULL && says("no library"));
+    CHECK(dlopen("bad/text.so", RTLD_NOW) == NULL && says("not a WebAssembly module"));
+    CHECK(dlopen("bad/program.so", RTLD_NOW) == NULL && says("not a shared library"));
     CHECK(dlopen("bad/half.so", RTLD_NOW) == NULL && says("bad/half.so"));
     CHECK(dlopen("bad/large.so", RTLD_NOW) == NULL && says("bad/large.so"));
     CHECK(dlopen("bad/traps.so", RTLD_NOW) == NULL && says("bad/traps.so"));

@@ -12,7 +12,7 @@ use super::status::{self, WITHOUT_ERROR, encode_status};
 use crate::instance::InstanceState;
 use crate::instance::host::guest;
 use crate::mpi::constants as c;
-use crate::mpi::engine::{Envelope, SHORT_MESSAGE};
+use crate::mpi::engine::{Envelope, MOST};
 use crate::mpi::rank::{InitPhase, MpiRank};
 use crate::mpi::turns;
 use crate::mpi::types::Datatype;
@@ -30,7 +30,7 @@ pub fn short_path(function: &str) -> Option<ShortPath> {
 
 fn send(caller: &mut Caller<'_, InstanceState>, args: &[i32]) -> Option<()> {
     let &[at, count, datatype, to, tag @ (0..), comm] = args else { return None };
-    let mut room = [0; SHORT_MESSAGE];
+    let mut room = [0; MOST];
     let bytes = &mut room[..length(at, count, datatype)?];
     guest::read_into(caller, at.cast_unsigned(), bytes).ok()?;
     with_rank(caller, |rank, _| {
@@ -69,7 +69,7 @@ fn length(at: i32, count: i32, datatype: i32) -> Option<usize> {
         return None;
     };
     let is_address = len == 0 || at.cast_unsigned() > c::MPI_BUFFER_AUTOMATIC.cast_unsigned();
-    usize::try_from(len).ok().filter(|len| is_address && *len <= SHORT_MESSAGE)
+    usize::try_from(len).ok().filter(|len| is_address && *len <= MOST)
 }
 
 /// Runs `call` on the rank, provided that MPI is initialised and the program has neither threads
