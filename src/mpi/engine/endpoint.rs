@@ -1,7 +1,7 @@
 //! A rank's interface to the engine: sends, receives, probes and failure handling.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Instant;
 
