@@ -1,15 +1,16 @@
-//! Addresses of nodes, as people type them.
+//! Parses and normalises the node addresses that users enter.
 
 use super::exit::{CliError, ExitCodes};
 
-/// A variable of the environment, without the spaces or the carriage return of the file that set it.
+/// Returns a non-empty environment variable, trimmed of the spaces or carriage return that the file
+/// which set it may have left.
 pub fn variable(name: &str) -> Option<String> {
     let value = std::env::var_os(name)?.to_string_lossy().trim().to_owned();
     Some(value).filter(|value| !value.is_empty())
 }
 
-/// The URL of a node that is named by its URL or by HOST:PORT; the latter is plain HTTP on
-/// loopback and TLS elsewhere, as nodes serve it.
+/// Converts a URL or `HOST:PORT` to a node's base URL. Without a scheme, loopback addresses use
+/// HTTP and all others HTTPS, as nodes do.
 pub fn base_url(address: &str) -> Result<String, CliError> {
     let address = address.trim();
     if address.contains("://") {
@@ -21,7 +22,7 @@ pub fn base_url(address: &str) -> Result<String, CliError> {
     check_url(&format!("{}://{address}", if local { "http" } else { "https" }))
 }
 
-/// A URL without a slash at its end, and with scheme and host in lower case.
+/// Validates a URL, removes trailing slashes, and converts the scheme and host to lower case.
 pub fn check_url(url: &str) -> Result<String, CliError> {
     let url = url.trim();
     let (origin, path) =
@@ -31,7 +32,8 @@ pub fn check_url(url: &str) -> Result<String, CliError> {
     let rest = rest.unwrap_or_default();
     if rest.is_empty() || rest.starts_with('/') || rest.contains(char::is_whitespace) {
         let message = format!(
-            "`{url}` is not the address of a cluster: write http://HOST:PORT of one of its nodes, or https://"
+            "invalid cluster address `{url}`: expected http://HOST:PORT or https://HOST:PORT of \
+             one of its nodes"
         );
         return Err(CliError::new(ExitCodes::Usage, message));
     }

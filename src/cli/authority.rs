@@ -1,4 +1,4 @@
-//! What the directory of a local cluster has of its authority, kept in step when that is replaced.
+//! Updates the CA files in a local cluster's directory when the CA is replaced.
 
 use std::path::Path;
 
@@ -12,8 +12,8 @@ use super::secret;
 use crate::config::pem;
 use crate::net::{CertificateAuthority, authority_hash};
 
-/// The layout of the local cluster, if that is meant and if its directory has an authority: that of
-/// a node which bootstrapped or joined has the node's own, which the node keeps in step.
+/// Returns the local cluster's directory, if the command targets that cluster and the directory has
+/// CA files. A node that bootstrapped or joined updates its own copies.
 fn layout(globals: &GlobalArgs) -> Result<Option<ClusterDirectory>, CliError> {
     let globals = &named::resolve(globals)?;
     if globals.cluster.is_some() {
@@ -23,7 +23,7 @@ fn layout(globals: &GlobalArgs) -> Result<Option<ClusterDirectory>, CliError> {
     Ok(layout.ca().join("ca.pem").exists().then_some(layout))
 }
 
-/// Keeps the certificates that are trusted now.
+/// Saves the CA certificates that the cluster currently trusts.
 pub fn keep_certificate(globals: &GlobalArgs, client: &ClusterClient) -> Result<(), CliError> {
     if let Some(layout) = layout(globals)? {
         write_whole(&layout.ca().join("ca.pem"), trusted(client)?.as_bytes())?;
@@ -31,26 +31,28 @@ pub fn keep_certificate(globals: &GlobalArgs, client: &ClusterClient) -> Result<
     Ok(())
 }
 
-/// The same, and the key, once the nodes have it. Says what was done, and what is left to do.
+/// Saves the CA certificates and the CA key, once the nodes have it. Returns a message that says
+/// what was done and what the user still has to do.
 pub fn keep_all(globals: &GlobalArgs, client: &ClusterClient) -> Result<String, CliError> {
     keep_certificate(globals, client)?;
     let Some(layout) = layout(globals)? else {
-        let text = "clients need the new authority's certificate: `faasm cert ca` prints it";
+        let text = "Clients need the new CA certificate, which `faasm cert ca` prints";
         return Ok(match named::resolve(globals)?.ca {
             None => text.to_owned(),
-            Some(file) => format!("{text}, and {} has the one before", file.display()),
+            Some(file) => format!("{text}; {} still contains the previous one", file.display()),
         });
     };
     let ca = layout.ca();
     let done = format!(
-        "{} has the new authority's certificate, which other clients need: `faasm cert ca` prints it",
+        "Saved the new CA certificate to {}. Other clients need it too; `faasm cert ca` prints \
+         it",
         ca.join("ca.pem").display()
     );
     Ok(match keep_key(&layout)? {
         true => done,
         false => format!(
-            "{done}\n{} was removed: the authority before signs for nobody any more, and the new \
-             one's key is with the nodes",
+            "{done}\nRemoved {}: the previous CA is no longer valid, and the nodes hold the key \
+             of the new one",
             ca.join("ca-key.pem").display()
         ),
     })
@@ -58,13 +60,13 @@ pub fn keep_all(globals: &GlobalArgs, client: &ClusterClient) -> Result<String, 
 
 fn trusted(client: &ClusterClient) -> Result<String, CliError> {
     let pem = String::from_utf8_lossy(&client.ca_certs()?).into_owned();
-    // Nothing else is to take the place of what clients trust.
+    // Validate the response before it replaces what clients trust.
     authority_hash(&pem).map_err(|error| CliError::local(error.to_string()))?;
     Ok(pem)
 }
 
-/// Makes the key the one of the certificate beside it: a founder on this machine has it. Where none
-/// has, a key that fits nothing is removed, and the answer is no.
+/// Updates the CA key to match the saved certificate, by copying it from a founding node on this
+/// machine. If no such node has the key, removes the stale key and returns `false`.
 fn keep_key(layout: &ClusterDirectory) -> Result<bool, CliError> {
     let (ca, key) = (layout.ca(), layout.ca().join("ca-key.pem"));
     if !key.exists() || CertificateAuthority::load(&ca).is_ok() {
@@ -80,7 +82,7 @@ fn keep_key(layout: &ClusterDirectory) -> Result<bool, CliError> {
     Ok(key.exists())
 }
 
-/// The authority in `theirs`, with its key, if it is that of the certificate in `ours`.
+/// Loads the CA in `theirs`, including its key, if it matches the certificate in `ours`.
 fn same_authority(ours: &Path, theirs: &Path) -> Option<CertificateAuthority> {
     let wanted = pem::read(&ours.join("ca.pem")).ok()?;
     let authority = CertificateAuthority::load(theirs).ok()?;
@@ -94,7 +96,7 @@ mod tests {
     use crate::cli::cluster::make::{NewClusterSpec, issue_certificates, make};
     use crate::id::NodeId;
 
-    /// A cluster's directory whose authority was replaced, and whose n2 has the new key.
+    /// Returns a cluster directory whose CA certificate was replaced, and the new CA.
     fn replaced() -> (tempfile::TempDir, ClusterDirectory, CertificateAuthority) {
         let dir = tempfile::tempdir().unwrap();
         let layout = ClusterDirectory::new(dir.path());
@@ -115,7 +117,7 @@ mod tests {
         assert!(keep_key(&layout).unwrap());
         let kept = CertificateAuthority::load(&layout.ca()).unwrap();
         assert_eq!(kept.key_pem(), next.key_pem());
-        assert!(keep_key(&layout).unwrap(), "again is fine");
+        assert!(keep_key(&layout).unwrap(), "the update should be idempotent");
     }
 
     #[test]

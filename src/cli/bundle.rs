@@ -1,4 +1,4 @@
-//! The files that go with a job, and those that it leaves.
+//! Packs the input bundle of an MPI job and unpacks its output bundle.
 
 use std::env::VarError;
 use std::path::{Path, PathBuf};
@@ -10,29 +10,28 @@ use super::folder::{self, Folder};
 use super::given::GivenFiles;
 use super::late::LateSources;
 use super::out;
+use crate::plural::counted;
 use crate::wire::bundle::{self, BundleMember};
 
-/// What goes with a job.
+/// The packed input of a job.
 pub struct GivenInput {
-    /// Its input.
     pub bytes: Vec<u8>,
-    /// Files of it whose bytes are sent when ranks read them.
+    /// Files whose contents are uploaded only when a rank reads them.
     pub late: LateSources,
 }
 
-/// Which files go with a job.
+/// Selects the local files that a job receives.
 pub struct GivenPaths<'a> {
-    /// Those that the command line names.
+    /// The paths given with `--file`.
     pub named: &'a [PathBuf],
-    /// All that are in the working directory.
+    /// Whether to include the whole working directory.
     pub is_all: bool,
-    /// What the ranks did to them comes back.
+    /// Whether the job returns the ranks' changes to their files.
     pub comes_back: bool,
 }
 
-/// The input of a job: what is in its environment, files and folders of this machine by the paths
-/// they are named by, then stdin. Without the first two it is stdin as it is, unless what the ranks did to
-/// their files comes back.
+/// Packs the environment, the selected files and stdin into a bundle. If there is no environment,
+/// no file to send and none to return, the input is plain stdin.
 pub fn input(
     environment: &[String],
     (paths, folder): (&GivenPaths<'_>, &mut Folder),
@@ -64,18 +63,18 @@ pub fn input(
     Ok(GivenInput { bytes: archive, late })
 }
 
-/// Each `NAME=value`, or `NAME` for the value that it has here.
-fn environment_of(given: &[String]) -> Result<Vec<u8>, CliError> {
+/// Encodes `-x` options: `NAME=value`, or `NAME` to forward the local value.
+fn environment_of(variables: &[String]) -> Result<Vec<u8>, CliError> {
     let wrong = |message: String| Err(CliError::new(ExitCodes::Usage, message));
     let mut texts = Vec::new();
-    for given in given {
+    for given in variables {
         let text = match (given.find('='), std::env::var(given)) {
-            (Some(0), _) => return wrong(format!("-x {given}: it has no name before the =")),
+            (Some(0), _) => return wrong(format!("-x {given}: missing variable name before `=`")),
             (Some(_), _) => given.clone(),
             (None, Ok(value)) => format!("{given}={value}"),
-            // Job scripts name what may be set; the ranks do not find it either.
+            // Job scripts often forward optional variables. The ranks see it unset too.
             (None, Err(VarError::NotPresent)) => {
-                out::note(format_args!("faasm: warning: -x {given}: it is not set here"));
+                out::note(format_args!("faasm: warning: -x {given}: the variable is not set"));
                 continue;
             }
             (None, Err(error)) => return wrong(format!("-x {given}: {error}")),
@@ -84,25 +83,30 @@ fn environment_of(given: &[String]) -> Result<Vec<u8>, CliError> {
         texts.push(0);
     }
     match texts.len() > bundle::MAX_ENVIRONMENT {
-        true => wrong(format!("-x: more than {} bytes in all", bundle::MAX_ENVIRONMENT)),
+        true => wrong(format!(
+            "-x: the environment exceeds the limit of {} bytes",
+            bundle::MAX_ENVIRONMENT
+        )),
         false => Ok(texts),
     }
 }
 
-/// The files that a job left; none if it has another output.
+/// Parses a job's output bundle. Output that is not a bundle has no members.
 pub fn opened(output: Vec<u8>) -> Result<Vec<BundleMember>, CliError> {
     if !output.starts_with(bundle::MAGIC) {
         return Ok(Vec::new());
     }
     bundle::members(&Bytes::from(output)).map_err(|why| {
-        CliError::local(format!("the files that the ranks wrote are lost: their archive: {why}"))
+        CliError::local(format!(
+            "failed to retrieve the job's output files: invalid archive: {why}"
+        ))
     })
 }
 
-/// What a job says of files that it could not give back.
+/// Returns one message for each file that the job omitted from its output bundle.
 pub fn left_out(content: &[u8]) -> Vec<String> {
     let names = String::from_utf8_lossy(content);
-    let why = "is more than the function may give back (`faasm upload --output`, at most 1 GiB)";
+    let why = "exceeds the function's output limit (`faasm upload --output`, at most 1 GiB)";
     let say = |name: &str| match name.starts_with("all of rank ") {
         true => name.to_owned(),
         false => format!("{name} {why}"),
@@ -110,19 +114,19 @@ pub fn left_out(content: &[u8]) -> Vec<String> {
     names.lines().map(say).collect()
 }
 
-/// What to say of files that did not come back.
+/// Formats the error for output files that could not be retrieved.
 pub fn lost(names: &[String]) -> String {
-    format!("not all that the ranks wrote is here: {}", names.join("; "))
+    format!("failed to retrieve some of the job's output files: {}", names.join("; "))
 }
 
-/// Puts what a job left into a folder; how many files. An error names those that did not come back. `fetch` brings
-/// a file for which the archive had no room, by its name there.
+/// Unpacks a job's output into `directory` and returns the number of files. `fetch` downloads a
+/// file that did not fit in the bundle, given its name there. An error lists the missing files.
 pub fn save(
     output: Vec<u8>,
     folder: &Path,
     fetch: &dyn Fn(&str, &Path) -> Result<(), CliError>,
 ) -> Result<usize, CliError> {
-    // Without `..`, so within the folder.
+    // Names never contain `..`, so the result is inside the directory.
     let place = |name: &str| folder.join(name.strip_prefix(bundle::OUTSIDE).unwrap_or(name));
     let (mut count, mut missing) = (0, Vec::new());
     for BundleMember { path: name, content, target, .. } in opened(output)? {
@@ -159,7 +163,7 @@ pub fn save(
     match missing.is_empty() {
         true => Ok(count),
         false => {
-            let here = format!("{count} files are in {}; ", folder.display());
+            let here = format!("saved {} to {}, but ", counted(count, "file"), folder.display());
             Err(CliError::local(here + &lost(&missing)))
         }
     }
@@ -180,7 +184,7 @@ mod tests {
         let given = GivenPaths { named: &paths, is_all: false, comes_back: false };
         let input = input(&[], (&given, &mut folder), b"typed".to_vec()).unwrap().bytes;
         let to = dir.path().join("back");
-        let no_more = |name: &str, _: &Path| panic!("{name} was left out");
+        let no_more = |name: &str, _: &Path| panic!("{name} should be in the bundle");
         assert_eq!(save(input, &to, &no_more).unwrap(), 2);
         // What is above the root of the ranks' files is that root.
         let there = to.join(from.strip_prefix("/").unwrap());
@@ -204,7 +208,7 @@ mod tests {
         let path = format!("PATH={}", std::env::var("PATH").unwrap());
         assert_eq!(bundle::environment(&files[0].1), ["A=1", "B=x y", &path]);
         assert_eq!(given(&[]).unwrap(), b"typed");
-        assert_eq!(given(&["NOBODY_SETS_THIS"]).unwrap(), b"typed", "as if it were not named");
+        assert_eq!(given(&["NOBODY_SETS_THIS"]).unwrap(), b"typed", "an unset variable is skipped");
         assert!(given(&["=1"]).is_err());
         assert!(given(&[&format!("A={}", "x".repeat(bundle::MAX_ENVIRONMENT))]).is_err());
     }

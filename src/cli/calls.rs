@@ -18,7 +18,7 @@ use crate::config::units::parse_duration;
 use crate::errno::Errno;
 use crate::id::{CallId, FunctionKey, IdError};
 
-/// A call: its id, or its function for the newest of that.
+/// Identifies a call by its id, or as the most recent call of a function.
 #[derive(Debug, Clone)]
 enum CallName {
     Id(CallId),
@@ -45,7 +45,7 @@ impl CallName {
         let query = CallQuery { phases: &["all"], limit: Some(1), ..CallQuery::default() };
         let found = client.calls(CallQuery { function: Some(function), ..query })?;
         let newest = found.calls.into_iter().next().map(|call| call.call);
-        newest.ok_or_else(|| CliError::local(format!("no call of {function} is remembered")))
+        newest.ok_or_else(|| CliError::local(format!("no call of {function} is on record")))
     }
 }
 
@@ -56,10 +56,10 @@ Examples:
   faasm status 0123456789abcdef0123456789abcdef
   faasm status 0123456789abcdef0123456789abcdef --wait 10s --json")]
 pub struct StatusArgs {
-    /// The call, as `invoke --async` or `ps` printed it; or USER/NAME for the newest of that function.
+    /// Call id from `invoke --async` or `ps`, or USER/NAME for the function's most recent call.
     #[arg(value_name = "CALL")]
     call: CallName,
-    /// Wait so long for its end.
+    /// Wait up to this long for the call to complete.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     wait: Option<Duration>,
 }
@@ -71,14 +71,14 @@ Examples:
   faasm output 0123456789abcdef0123456789abcdef -o result.bin
   faasm output 0123456789abcdef0123456789abcdef --save results")]
 pub struct OutputArgs {
-    /// The call; or USER/NAME for the newest of that function.
+    /// Call id, or USER/NAME for the function's most recent call.
     #[arg(value_name = "CALL")]
     call: CallName,
-    /// Write it to a file instead of stdout.
+    /// Write the output to a file instead of stdout.
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// Put the files that the ranks of an MPI job wrote into this folder, in place of those there.
-    #[arg(long, value_name = "FOLDER", conflicts_with = "output")]
+    /// Save the files that an MPI job wrote to this directory, overwriting existing files.
+    #[arg(long, value_name = "DIR", conflicts_with = "output")]
     save: Option<PathBuf>,
 }
 
@@ -89,10 +89,10 @@ Examples:
   faasm logs 0123456789abcdef0123456789abcdef
   faasm logs 0123456789abcdef0123456789abcdef --follow")]
 pub struct LogsArgs {
-    /// Print it as it is written, until the call ends.
+    /// Stream the log until the call completes.
     #[arg(short, long)]
     follow: bool,
-    /// The call; or USER/NAME for the newest of that function.
+    /// Call id, or USER/NAME for the function's most recent call.
     #[arg(value_name = "CALL")]
     call: CallName,
 }
@@ -103,7 +103,7 @@ pub struct LogsArgs {
 Example:
   faasm retry 0123456789abcdef0123456789abcdef")]
 pub struct RetryArgs {
-    /// The call: it failed, and was made with --async, a key or a schedule.
+    /// Id of a failed durable call (one started with --async, an idempotency key or a schedule).
     call: CallId,
 }
 
@@ -113,7 +113,7 @@ pub struct RetryArgs {
 Example:
   faasm cancel 0123456789abcdef0123456789abcdef")]
 pub struct CancelArgs {
-    /// The call.
+    /// Id of the call to cancel.
     call: CallId,
 }
 
@@ -124,25 +124,24 @@ Examples:
   faasm ps --limit 20
   faasm ps --failed --function alice/count")]
 pub struct PsArgs {
-    /// Also those that ended, the newest first.
+    /// Include completed calls, newest first.
     #[arg(short, long)]
     all: bool,
-    /// Only those that ended with an error, or a result that is not 0.
+    /// List only calls that completed with an error or a non-zero result.
     #[arg(long)]
     failed: bool,
-    /// Only those of this function, as USER/NAME.
+    /// List only calls of this function.
     #[arg(long, value_name = "USER/NAME")]
     function: Option<FunctionKey>,
-    /// Where an earlier list ended.
-    #[arg(long, value_name = "PLACE")]
+    /// Continue from the cursor that an earlier listing printed.
+    #[arg(long, value_name = "CURSOR")]
     after: Option<String>,
-    /// Most calls listed.
+    /// Maximum number of calls to list.
     #[arg(long, value_name = "N", default_value_t = 1000,
           value_parser = clap::value_parser!(u32).range(1..=10_000))]
     limit: u32,
 }
 
-/// Shows a call's record.
 pub fn status(globals: &GlobalArgs, args: &StatusArgs) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
     let call = args.call.id(&client)?;
@@ -160,7 +159,6 @@ pub fn status(globals: &GlobalArgs, args: &StatusArgs) -> Result<(), CliError> {
     out::report(globals, &record, describe(&record))
 }
 
-/// Prints a call's output.
 pub fn output(globals: &GlobalArgs, args: &OutputArgs) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
     let call = args.call.id(&client)?;
@@ -174,7 +172,6 @@ pub fn output(globals: &GlobalArgs, args: &OutputArgs) -> Result<(), CliError> {
     }
 }
 
-/// Prints a call's log.
 pub fn logs(globals: &GlobalArgs, args: &LogsArgs) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
     let call = args.call.id(&client)?;
@@ -186,8 +183,10 @@ pub fn logs(globals: &GlobalArgs, args: &LogsArgs) -> Result<(), CliError> {
             out::are_read(piece)
         })?;
         if end == PrintEnd::Broken {
-            let message =
-                format!("the log broke off before the call ended: see `faasm status {call}`");
+            let message = format!(
+                "the log stream was interrupted before the call completed; see `faasm \
+                     status {call}`"
+            );
             return Err(CliError::new(ExitCodes::Unreachable, message));
         }
         return Ok(());
@@ -195,29 +194,26 @@ pub fn logs(globals: &GlobalArgs, args: &LogsArgs) -> Result<(), CliError> {
     out::bytes(&client.call_log(&call)?)
 }
 
-/// Cancels a call.
 pub fn cancel(globals: &GlobalArgs, args: &CancelArgs) -> Result<(), CliError> {
     let cancelled = ClusterClient::find(globals)?.cancel_call(&args.call.to_string())?;
     if globals.json {
         return out::json(&cancelled);
     }
     let Some(ended) = cancelled.ended else {
-        return out::line(format!("cancelled {}", args.call));
+        return out::line(format!("Cancelled {}", args.call));
     };
     let how = match ended.error {
         Some(error) => error.code,
         None => format!("result {}", or_dash(ended.result)),
     };
-    out::line(format!("call {} has ended already, with {how}", args.call))
+    out::line(format!("Call {} has already completed with {how}", args.call))
 }
 
-/// Runs a call again that failed.
 pub fn retry(globals: &GlobalArgs, args: &RetryArgs) -> Result<(), CliError> {
     let again = ClusterClient::find(globals)?.retry_call(args.call)?;
     out::report(globals, &again, &again.call)
 }
 
-/// Lists calls.
 pub fn ps(globals: &GlobalArgs, args: &PsArgs) -> Result<(), CliError> {
     let continues_recorded = args.after.as_ref().is_some_and(|at| !at.starts_with(LIVE_CURSOR));
     let recorded = args.all || args.failed || args.function.is_some() || continues_recorded;
@@ -233,11 +229,13 @@ pub fn ps(globals: &GlobalArgs, args: &PsArgs) -> Result<(), CliError> {
         true => recorded_list(&calls, now_us()).to_string(),
         false => jobs::below(list(&calls, now_us()).to_string(), jobs::running(&calls)),
     })?;
-    calls.next.iter().for_each(|next| out::note(format_args!("there are more: --after {next}")));
+    calls.next.iter().for_each(|next| {
+        out::note(format_args!("More calls are available; continue with --after {next}"))
+    });
     Ok(())
 }
 
-/// Follows the pages of a listing until it ends or has `most` calls.
+/// Fetches pages until the listing ends or contains `max` calls.
 fn pages(
     client: &ClusterClient,
     query: CallQuery<'_>,
@@ -249,7 +247,7 @@ fn pages(
     loop {
         let (limit, after) = (Some(most - all.calls.len()), all.next.as_deref());
         let page = client.calls(CallQuery { limit, after, ..query })?;
-        // A call that starts between two pages is on both.
+        // A call that starts between two requests can appear on both pages.
         all.calls.extend(page.calls.into_iter().filter(|call| seen.insert(call.call.clone())));
         all.next = page.next;
         if all.next.is_none() || all.calls.len() >= most {

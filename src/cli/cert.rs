@@ -1,5 +1,5 @@
-//! `faasm cert`: certificates. `rotate`, `ls` and `ca` ask a running cluster; `init` and `issue` make
-//! them offline, for a cluster whose file is made by hand.
+//! `faasm cert`. The subcommands `rotate`, `ls` and `ca` use a running cluster; `init` and `issue`
+//! create certificates offline, for a manually configured cluster.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -31,9 +31,9 @@ Examples:
   faasm cert rotate
   faasm cert ca > ca.pem
 
-`faasm cluster up`, `faasm node --bootstrap` and `--join` make certificates by themselves. `init` and
-`issue` are for a cluster whose file is made by hand: a node reads its certificate from `certs` in
-its data directory.")]
+`faasm cluster up`, `faasm node --bootstrap` and `--join` create certificates automatically. Use
+`init` and `issue` only if you write the cluster file yourself. A node reads its certificate from
+`certs` in its data directory.")]
 pub struct CertArgs {
     #[command(subcommand)]
     command: CertCommand,
@@ -41,55 +41,56 @@ pub struct CertArgs {
 
 #[derive(Debug, Subcommand)]
 enum CertCommand {
-    /// Make the authority of a new cluster and its admin's token, and print what its file needs.
+    /// Create the certificate authority (CA) and admin token of a new cluster, and print the
+    /// entries for its cluster file.
     #[command(after_help = "\
 Example:
   faasm cert init --dir ca
 
-The file has the token's hash only; the token, in admin.token, is what clients show. A founder that
-has ca-key.pem beside its certificate makes the authority known to the cluster when it begins: then
-nodes can join and certificates be rotated.")]
+The cluster file contains only the token's hash; clients authenticate with the token in admin.token.
+A founding node that has ca-key.pem next to its certificate shares the CA with the cluster at
+startup, which allows nodes to join and certificates to be rotated.")]
     Init {
-        /// Where the authority's certificate and key and the token go.
+        /// Directory for the CA certificate, the CA key and the token.
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
     },
-    /// Make the certificate and key of one node.
+    /// Create the certificate and key of one node.
     #[command(after_help = "\
 Example:
   faasm cert issue --dir ca --node 1 --ip 10.0.0.1 --out n1/certs")]
     Issue {
-        /// Where the authority is.
+        /// Directory that contains the CA.
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
-        /// The node's id.
+        /// Id of the node.
         #[arg(long, value_name = "N")]
         node: NodeId,
-        /// Its addresses.
+        /// IP addresses of the node, separated by commas.
         #[arg(long, value_name = "IP", value_delimiter = ',', required = true, value_parser = ip)]
         ip: Vec<IpAddr>,
-        /// Where the node's certificate and key go, with the authority's certificate.
+        /// Directory for the node's certificate and key and a copy of the CA certificate.
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
     },
-    /// Give all nodes of a running cluster new keys and certificates; the old ones are revoked.
+    /// Issue new keys and certificates to all nodes of a running cluster, and revoke the old ones.
     #[command(after_help = "\
 Examples:
   faasm cert rotate
   faasm cert rotate --authority
 
-No connection is lost. A node that is down follows when it is back, also after a change of the
-authority; --finish locks out those that do not come back, and their ids: let them join again.
-With --authority open join tokens are void. What a local cluster's directory has of the authority is
-replaced too; other clients need it from `faasm cert ca`.")]
+Rotation does not interrupt connections. A node that is down catches up when it returns, even after
+the CA was replaced. --finish locks out the nodes that have not returned, and their ids; they must
+join again. --authority invalidates unused join tokens and updates the CA files in a local cluster's
+directory. Other clients need the new CA certificate from `faasm cert ca`.")]
     Rotate {
-        /// Replace the authority too. Clients need the new one: see `faasm cert ca`.
+        /// Also replace the CA. Clients need its new certificate; see `faasm cert ca`.
         #[arg(long, conflicts_with = "finish")]
         authority: bool,
-        /// End a change of the authority without the nodes that are down.
+        /// Complete a CA replacement without the nodes that are down.
         #[arg(long)]
         finish: bool,
-        /// How long to wait until all nodes that are up have followed; a plain number is seconds.
+        /// How long to wait for all running nodes to switch; a plain number means seconds.
         #[arg(long, value_name = "TIME", default_value = "1m", value_parser = seconds_or_duration)]
         timeout: Duration,
     },
@@ -98,7 +99,7 @@ replaced too; other clients need it from `faasm cert ca`.")]
 Example:
   faasm cert ls")]
     Ls,
-    /// Print the authority's certificate, which clients are to trust.
+    /// Print the CA certificate that clients should trust.
     #[command(after_help = "\
 Example:
   faasm cert ca > ca.pem")]
@@ -128,14 +129,13 @@ fn ip(text: &str) -> Result<IpAddr, std::net::AddrParseError> {
     text.trim().trim_matches(['[', ']']).parse()
 }
 
-/// Runs `faasm cert`.
 pub fn run(globals: &GlobalArgs, args: &CertArgs) -> Result<(), CliError> {
     match &args.command {
         CertCommand::Init { dir } => init(globals, dir),
         CertCommand::Issue { dir, node, ip, out } => {
             issue(dir, *node, ip, out)?;
             let view = IssueView { node: node.to_string(), dir: out.clone() };
-            let text = format!("made the certificate of {node} in {}", out.display());
+            let text = format!("Created the certificate of {node} in {}", out.display());
             out::report(globals, &view, text)
         }
         CertCommand::Rotate { authority, finish, timeout } => {
@@ -159,8 +159,8 @@ fn init(globals: &GlobalArgs, dir: &Path) -> Result<(), CliError> {
     secret::write(&dir.join("admin.token"), &token)?;
     let hash = TokenHash::of(&token).to_string();
     let text = format!(
-        "made the authority of cluster {cluster} in {0}, and its admin's token in \
-         {0}/admin.token; the cluster file needs\n\
+        "Created the CA of cluster {cluster} in {0} and the admin token in \
+         {0}/admin.token. Add these lines to the cluster file:\n\
          id = \"{cluster}\"\n\
          admin_token_hash = \"{hash}\"",
         dir.display()
@@ -170,7 +170,7 @@ fn init(globals: &GlobalArgs, dir: &Path) -> Result<(), CliError> {
     out::report(globals, &view, text)
 }
 
-/// How often the nodes are looked at while they follow.
+/// How often to check the progress of a rotation.
 const LOOK: Duration = Duration::from_millis(200);
 
 fn rotate(
@@ -181,7 +181,7 @@ fn rotate(
 ) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
     let rotated = client.rotate_certs(new_ca, finish)?;
-    // At once: what this waits for may not come before it is interrupted.
+    // Save the certificate first, because the wait below may be interrupted.
     authority::keep_certificate(globals, &client)?;
     let until = Instant::now() + timeout;
     let interrupt = InterruptSignal::watch()?;
@@ -193,24 +193,26 @@ fn rotate(
             let kept = authority::keep_all(globals, &client)?;
             let mut text = done_text(&view, rotated.generation);
             if new_ca {
-                text +=
-                    &format!("\nopen join tokens are void now\n{}", super::hint::pasteable(&kept));
+                text += &format!(
+                    "\nUnused join tokens are no longer valid\n{}",
+                    super::hint::pasteable(&kept)
+                );
             }
             return out::report(globals, &view, text);
         }
         progress.say(format!("waiting for new certificates on {}", behind.join(", ")));
         if Instant::now() >= until || interrupt.wait(LOOK) {
             return Err(CliError::local(format!(
-                "not all nodes have new certificates yet: {} still to follow; they go on, and \
-                 `faasm cert ls` shows how far they are",
+                "still waiting for new certificates on {}; the rotation continues in the \
+                 background, and `faasm cert ls` shows its progress",
                 behind.join(", ")
             )));
         }
     }
 }
 
-/// The nodes that are up and do not yet show a certificate of this generation, or may still show
-/// an older one.
+/// Returns the running nodes that do not present a certificate of this generation yet, or that
+/// still have an older key registered.
 fn behind(view: &CertsView, generation: u64) -> Vec<String> {
     let follows = |node: &CertView| {
         let newest = node.generation.is_some_and(|shown| shown >= generation);
@@ -223,12 +225,12 @@ fn behind(view: &CertsView, generation: u64) -> Vec<String> {
 fn done_text(view: &CertsView, generation: u64) -> String {
     let down: Vec<&str> =
         view.nodes.iter().filter(|node| !node.live).map(|node| node.node.as_str()).collect();
-    let mut text = format!("all nodes that are up show certificates of generation {generation}");
+    let mut text = format!("All running nodes use certificates of generation {generation}");
     if !down.is_empty() {
-        text += &format!("; {} follow when they are back", down.join(", "));
+        text += &format!("; {} will switch after restarting", down.join(", "));
     }
     if view.replacing && !down.is_empty() {
-        text += ", and the authority before is trusted until then";
+        text += ", and the previous CA remains trusted until then";
     }
     text
 }
@@ -247,10 +249,10 @@ fn listing(view: &CertsView) -> String {
         ]);
     }
     let authority = match (view.generation, view.replacing) {
-        (0, _) => "the cluster does not have its authority's key".to_owned(),
-        (generation, false) => format!("authority: generation {generation}"),
+        (0, _) => "The cluster does not hold the key of its CA".to_owned(),
+        (generation, false) => format!("CA: generation {generation}"),
         (generation, true) => {
-            format!("authority: generation {generation}; the one before is trusted too")
+            format!("CA: generation {generation}; the previous CA is still trusted")
         }
     };
     format!("{table}\n\n{authority}")
@@ -261,12 +263,12 @@ fn clock(seconds: u64) -> String {
     format!("{:.19}Z", moment(seconds.saturating_mul(1_000_000_000)))
 }
 
-/// Makes the authority of a cluster in `dir`, which must not have one.
+/// Creates a cluster's CA in `dir`, which must not contain one.
 pub fn create_authority(cluster: ClusterId, dir: &Path) -> Result<(), CliError> {
     CertificateAuthority::create(cluster).and_then(|ca| ca.save(dir)).map_err(failed)
 }
 
-/// Makes a node's certificate in `out`, by the authority in `dir`.
+/// Issues a node certificate into `out`, signed by the CA in `dir`.
 pub fn issue(dir: &Path, node: NodeId, ips: &[IpAddr], out: &Path) -> Result<(), CliError> {
     let authority = CertificateAuthority::load(dir).map_err(failed)?;
     authority.issue(node, ips).and_then(|identity| identity.save(out)).map_err(failed)
@@ -312,7 +314,7 @@ mod tests {
 NODE  LIVE  GENERATION  ISSUED                KEY  REGISTERED
 n1    yes   2           2001-09-09T01:46:40Z  aa   aa
 
-authority: generation 2; the one before is trusted too";
+CA: generation 2; the previous CA is still trusted";
         assert_eq!(text, expected);
         assert_eq!(clock(951_827_696), "2000-02-29T12:34:56Z");
     }

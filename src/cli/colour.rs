@@ -1,4 +1,4 @@
-//! Colours: on a terminal, unless `NO_COLOR` is set; elsewhere only with `CLICOLOR_FORCE`.
+//! Coloured output. It is enabled on a terminal or with `CLICOLOR_FORCE`, unless `NO_COLOR` is set.
 
 use std::io::{self, IsTerminal};
 use std::sync::OnceLock;
@@ -9,8 +9,8 @@ use crate::telemetry::wants_colour;
 
 static ON_STDOUT: OnceLock<bool> = OnceLock::new();
 
-/// Decides for stdout and stderr. Left to itself, `console` lets `CLICOLOR_FORCE` overrule `NO_COLOR`,
-/// and takes an empty `NO_COLOR` for a set one.
+/// Enables or disables colours for stdout and stderr. By default, `console` would let
+/// `CLICOLOR_FORCE` override `NO_COLOR`, and would treat an empty `NO_COLOR` as set.
 pub fn init() {
     console::set_colors_enabled(
         *ON_STDOUT.get_or_init(|| wants_colour(io::stdout().is_terminal())),
@@ -18,12 +18,12 @@ pub fn init() {
     console::set_colors_enabled_stderr(wants_colour(io::stderr().is_terminal()));
 }
 
-/// Whether stdout has colours; never before [`init`].
+/// Whether stdout uses colours. Always `false` before [`init`].
 pub fn is_on_stdout() -> bool {
     ON_STDOUT.get() == Some(&true)
 }
 
-/// A message for stderr with its label in colour.
+/// Colours the `faasm:` prefix of a message for stderr.
 pub fn labelled(message: &str) -> String {
     let plain = Style::new().for_stderr();
     let labels = [
@@ -37,7 +37,7 @@ pub fn labelled(message: &str) -> String {
     coloured.unwrap_or_else(|| message.to_owned())
 }
 
-/// How a cell of a table looks, by the heading of its column or the name of its row.
+/// Returns the style of a table cell, given its column heading or row name.
 pub fn of_cell(heading: &str, cell: &str) -> Style {
     let plain = Style::new();
     match (heading.to_ascii_lowercase().as_str(), cell) {

@@ -1,9 +1,10 @@
-//! What the command line shows a cluster, and by what it knows the cluster: tokens and authorities.
+//! The token that authenticates the client, and the CA certificate that authenticates the cluster.
+//! The first available source is used:
 //!
-//! | | typed | environment | local cluster |
+//! | | option | environment | local cluster |
 //! |---|---|---|---|
 //! | token | `--token` | `FAASM_TOKEN` | `D/admin.token` |
-//! | authority | `--ca` | `FAASM_CA` | `D/ca/ca.pem`, `D/certs/ca.pem` |
+//! | CA certificate | `--ca` | `FAASM_CA` | `D/ca/ca.pem`, `D/certs/ca.pem` |
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -18,24 +19,22 @@ use crate::config::{certs_dir, pem};
 use crate::id::ClusterId;
 use crate::net::cluster_named;
 
-/// A token and an authority, where there are some.
 #[derive(Clone, Default)]
 pub struct ClientCredentials {
-    /// Shown to the cluster.
     pub token: Option<String>,
-    /// The cluster's authority.
+    /// The path of the cluster's CA certificate.
     pub ca: Option<PathBuf>,
 }
 
 impl ClientCredentials {
-    /// What was typed, else what the environment has.
+    /// Reads the credentials from the options, or else from the environment.
     pub fn given(globals: &GlobalArgs) -> Self {
-        Self::from(globals, address::variable)
+        Self::from_sources(globals, address::variable)
     }
 
-    /// What the environment has is of the cluster that it names, if it names one, and not of the one
-    /// in the directory that was typed.
-    fn from(globals: &GlobalArgs, variable: impl Fn(&str) -> Option<String>) -> Self {
+    /// If `FAASM_CLUSTER` is set, the credentials in the environment belong to that cluster. They
+    /// are ignored when `--data-dir` selects a different one.
+    fn from_sources(globals: &GlobalArgs, variable: impl Fn(&str) -> Option<String>) -> Self {
         let elsewhere = globals.data_dir.is_some()
             && globals.cluster.is_none()
             && variable("FAASM_CLUSTER").is_some();
@@ -46,13 +45,13 @@ impl ClientCredentials {
         }
     }
 
-    /// With what the local cluster keeps for its owner where nothing else is given. That token is
-    /// for this cluster alone: it is never shown to one that was named by its address.
+    /// Fills in missing credentials from the local cluster's directory. Its admin token must never
+    /// be sent to a cluster that was specified by address.
     pub fn or_local(mut self, layout: &ClusterDirectory) -> Result<Self, CliError> {
         if self.token.is_none() && layout.admin_token().exists() {
             self.token = Some(token::read(&layout.admin_token())?);
         }
-        // The second is of a node that bootstrapped or joined by itself.
+        // The second path belongs to a node that bootstrapped or joined on its own.
         let known = [layout.ca().join("ca.pem"), certs_dir(layout.root()).join("ca.pem")];
         if self.ca.is_none() {
             self.ca = known.into_iter().find(|ca| ca.exists());
@@ -60,23 +59,25 @@ impl ClientCredentials {
         Ok(self)
     }
 
-    /// The cluster that a token is for: the one that the authority beside it vouches for.
+    /// Returns the cluster that the token is meant for, according to the CA certificate.
     pub fn cluster(&self) -> Option<ClusterId> {
         self.token.as_ref()?;
         cluster_named(&read(self.ca.as_ref()?).ok()?).ok()
     }
 
-    /// Refuses to send a token where others can read it.
+    /// Fails if the token would be sent unencrypted to another machine.
     pub fn check(&self, base: &str) -> Result<(), CliError> {
         let host = base.strip_prefix("http://").map(host_of);
         if self.token.is_some() && host.is_some_and(|host| !is_here(host)) {
-            let message = format!("a token is not sent to {base} in the clear: write https://");
+            let message = format!(
+                "cannot send a token to {base} over an unencrypted connection; use https://"
+            );
             return Err(CliError::new(ExitCodes::Usage, message));
         }
         Ok(())
     }
 
-    /// How nodes are known.
+    /// Returns the TLS configuration that verifies nodes.
     pub fn tls(&self) -> Result<TlsConfig, CliError> {
         let Some(path) = &self.ca else {
             return tls::config(TlsTrust::Nobody).map_err(CliError::local);
@@ -91,7 +92,7 @@ fn read(path: &Path) -> Result<String, CliError> {
     pem::read(path).map_err(|error| CliError::file(path, &error))
 }
 
-/// The host in `HOST:PORT/…`, without the brackets of IPv6.
+/// Returns the host in `HOST:PORT/…`, without IPv6 brackets.
 fn host_of(rest: &str) -> &str {
     let authority = rest.split('/').next().unwrap_or_default();
     let authority = authority.rsplit('@').next().unwrap_or_default();
@@ -101,7 +102,6 @@ fn host_of(rest: &str) -> &str {
     }
 }
 
-/// Whether a host is this machine.
 fn is_here(host: &str) -> bool {
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
@@ -148,7 +148,7 @@ mod tests {
                 "FAASM_CLUSTER" => cluster.map(str::to_owned),
                 _ => None,
             };
-            ClientCredentials::from(globals, variable).token
+            ClientCredentials::from_sources(globals, variable).token
         };
         let (theirs, there) = (Some("faasm_theirs".to_owned()), Some("https://10.0.0.2:7001"));
         let none = GlobalArgs::default();
@@ -172,7 +172,7 @@ mod tests {
         assert!(with.tls().unwrap_err().message.contains("no certificate"));
         let ca = crate::net::CertificateAuthority::create(crate::id::ClusterId::random()).unwrap();
         std::fs::write(&path, ca.key_pem()).unwrap();
-        assert!(with.tls().unwrap_err().message.contains("a key"));
+        assert!(with.tls().unwrap_err().message.contains("found a key"));
         std::fs::write(&path, ca.cert_pem()).unwrap();
         assert!(with.tls().is_ok());
     }

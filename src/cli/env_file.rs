@@ -1,14 +1,14 @@
-//! Environment files, as shells and Compose read them, but without expansion of `$NAME`.
+//! Parses environment files as shells and Docker Compose do, but without expanding `$NAME`.
 
 use std::path::Path;
 
 use super::exit::{CliError, ExitCodes};
 use crate::config::text;
 
-/// Largest file, in bytes: far more than the environment of a function may have.
+/// Maximum file size in bytes, far above the limit on a function's environment.
 const MAX_FILE: u64 = 1 << 20;
 
-/// Names and values in their order. `NAME` alone has the value that it has here.
+/// Returns the variables in file order. `NAME` without a value forwards the local value.
 pub fn read(path: &Path) -> Result<Vec<(String, String)>, CliError> {
     let text = text::read(path, MAX_FILE).map_err(|error| CliError::file(path, &error))?;
     parse(&text)
@@ -27,7 +27,7 @@ fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
     Ok(variables)
 }
 
-/// Errors do not repeat the line: it may hold a secret.
+/// Parses one variable. Errors do not quote the line, because it may contain a secret.
 fn variable<'a>(
     line: &'a str,
     more: &mut impl Iterator<Item = &'a str>,
@@ -41,9 +41,8 @@ fn variable<'a>(
         _ => return Err("expected NAME=VALUE".to_owned()),
     };
     let value = match assigned {
-        None => {
-            std::env::var(name).map_err(|_| format!("{name} has no =VALUE and is not set here"))?
-        }
+        None => std::env::var(name)
+            .map_err(|_| format!("{name} has no value and is not set in the environment"))?,
         Some((_, value)) => match value.trim_start().split_at_checked(1) {
             Some(("\"", rest)) => quoted('"', rest, more)?,
             Some(("'", rest)) => quoted('\'', rest, more)?,
@@ -51,13 +50,13 @@ fn variable<'a>(
         },
     };
     if value.contains(char::REPLACEMENT_CHARACTER) {
-        return Err("this is not UTF-8: save the file as UTF-8".to_owned());
+        return Err("invalid UTF-8; save the file as UTF-8".to_owned());
     }
     Ok((name.to_owned(), value))
 }
 
-/// What is before the closing quote, which may be on a later line. As in a shell, a backslash is
-/// special only in double quotes and before a few characters, so that `"C:\new"` stays a path.
+/// Parses a quoted value, which may span lines. As in a shell, a backslash is special only in
+/// double quotes and before a few characters, so `"C:\new"` remains a path.
 fn quoted<'a>(
     quote: char,
     first: &'a str,
@@ -71,7 +70,7 @@ fn quoted<'a>(
             if c == quote && text::uncommented(rest).is_empty() {
                 return Ok(value);
             } else if c == quote && !rest.contains(quote) {
-                return Err("there is text behind the closing quote");
+                return Err("unexpected text after the closing quote");
             } else if c == '\\' && quote == '"' && rest.starts_with(['"', '\\', '$', '`']) {
                 value.extend(chars.next());
             } else {
@@ -80,7 +79,7 @@ fn quoted<'a>(
         }
         value.push('\n');
     }
-    Err("the quote is not closed")
+    Err("missing closing quote")
 }
 
 #[cfg(test)]

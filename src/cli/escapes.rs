@@ -6,8 +6,8 @@
 
 use anstyle_parse::{Params, Parser, Perform};
 
-/// Most bytes of one sequence. This bounds the parser's memory and the text that an unterminated
-/// sequence hides; what follows is shown as text.
+/// Maximum length of a sequence in bytes. This bounds the parser's memory and the text that an
+/// unterminated sequence hides; what follows is shown as text.
 const MAX_SEQUENCE: usize = 4096;
 
 /// Filters one stream, whose sequences and characters may be split across chunks.
@@ -29,7 +29,7 @@ struct AllowedOutput {
 }
 
 impl EscapeFilter {
-    /// What may be shown of the next chunk.
+    /// Returns the part of the next chunk that is safe to display.
     pub fn filter(&mut self, bytes: &[u8]) -> String {
         for &byte in bytes {
             if byte == b'\n' || self.consumed >= MAX_SEQUENCE {

@@ -1,42 +1,43 @@
-//! How the process ends: exit codes and errors.
+//! Errors of the command line and their exit codes.
 
 use std::fmt;
 use std::path::Path;
 
 use crate::api::calls::ErrorView;
 
-/// Exit codes, above those that functions usually return and below those of shells and signals.
+/// Exit codes. They are above those that functions usually return, and below those that shells use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum ExitCodes {
-    /// The command line is wrong.
+    /// The command line is invalid.
     Usage = 120,
-    /// No node of the cluster answers.
+    /// No node of the cluster responds.
     Unreachable = 121,
-    /// The cluster refused: nothing was done.
+    /// The cluster rejected the request, which had no effect.
     Refused = 122,
-    /// The call was made and ended without a result of its own.
+    /// The call was started but failed without returning a result.
     CallFailed = 123,
-    /// A deadline passed.
+    /// A deadline expired.
     TimedOut = 124,
-    /// A file or process of this machine.
+    /// A local file or process operation failed.
     Local = 125,
 }
 
-/// What `faasm --help` says of exit codes.
+/// The end of `faasm --help`.
 pub const HELP: &str = "\
 Exit codes:
-  0        done; for `invoke`, the function's result 0
-  1..255   for `invoke`, the function's own result
-  120      the command line is wrong
-  121      no node of the cluster answers, or not all are ready
-  122      the cluster refused: nothing was done
-  123      the call ended without a result: a trap, a limit, a cancel, a lost node
-  124      a deadline passed
-  125      a file or a process of this machine
-A function can return 120 to 125 too. Only an error of faasm itself prints a line that begins
-with `faasm: error:` on stderr; `invoke --json` prints the result as a field. With --json,
-what the cluster refused is on stdout too, as an object with the field `error`.
+  0        success; for `invoke`, the function returned 0
+  1..255   for `invoke`, the function's result
+  120      invalid command line
+  121      no node of the cluster responds, or not all nodes are ready
+  122      the cluster rejected the request; nothing was changed
+  123      the call failed without a result (trap, exceeded limit, cancellation or lost node)
+  124      a deadline expired
+  125      a local file or process operation failed
+A function can also return 120 to 125. To tell the cases apart, note that only faasm's own errors
+print a line starting with `faasm: error:` on stderr, and that `invoke --json` prints the result as
+a field. With --json, a cluster's error is also printed on stdout, as an object with the field
+`error`.
 
 Examples:
   faasm cluster up
@@ -44,37 +45,34 @@ Examples:
   faasm invoke alice/hello --input world
   faasm cluster down";
 
-/// The result of an operation of the command line.
 pub type CliResult<T> = Result<T, CliError>;
 
-/// Why a command failed: what was wrong and what to do.
+/// The reason that a command failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CliError {
-    /// How the process ends.
     pub exit: ExitCodes,
-    /// For people.
+    /// The cause and, if there is one, the remedy.
     pub message: String,
-    /// What the cluster answered, if it did.
+    /// The cluster's error response, which `--json` prints.
     pub answer: Option<Box<ErrorView>>,
 }
 
 impl CliError {
-    /// An error of any kind.
     pub fn new(exit: ExitCodes, message: impl Into<String>) -> Self {
         Self { exit, message: message.into(), answer: None }
     }
 
-    /// Something on this machine.
+    /// Creates an error for a failure on this machine.
     pub fn local(message: impl Into<String>) -> Self {
         Self::new(ExitCodes::Local, message)
     }
 
-    /// A file that could not be read or written.
+    /// Creates an error for a file that could not be read or written.
     pub fn file(path: &Path, error: &std::io::Error) -> Self {
         Self::local(format!("{}: {error}", path.display()))
     }
 
-    /// What a node answered instead of a success.
+    /// Converts a node's error response.
     pub fn answered(error: &ErrorView) -> Self {
         let exit = match (error.code.as_str(), &error.call) {
             ("FAASM_ETIMEDOUT", _) => ExitCodes::TimedOut,

@@ -1,4 +1,4 @@
-//! Following a call that runs: what it prints, what it waits for, how it ends.
+//! Follows a running call: streams its output, shows its progress and waits for its outcome.
 
 use std::io::Read;
 use std::time::Duration;
@@ -9,31 +9,31 @@ use super::input;
 use super::progress::Progress;
 use crate::api::calls::CallView;
 
-/// Longest wait asked of a node at once: so a node that dies meanwhile is noticed.
+/// Maximum duration of one long poll, so that the failure of a node is noticed.
 pub const WAIT_STEP: Duration = Duration::from_secs(20);
 
-/// Bytes read at once, and how many such pieces wait to be printed: as much as a job may write.
-const PIECE: usize = 64 << 10;
-const WAITING: usize = 1024;
+const CHUNK_SIZE: usize = 64 << 10;
+/// Chunks buffered for printing. Together they hold as much as a job may write.
+const MAX_BUFFERED_CHUNKS: usize = 1024;
 
-/// How the printing of a body ended.
+/// Why the printing of a response body stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PrintEnd {
-    /// All of it was printed.
     Whole,
-    /// It broke off.
+    /// The connection was lost.
     Broken,
-    /// Nobody reads it any more, as behind `| head`.
+    /// The reader closed stdout, as `| head` does.
     Unread,
 }
 
-/// Prints a body as it comes. It is read on while nobody takes what is printed, as when a pager waits: a
-/// node ends the call of a client that stops reading. `write` returns whether anybody still reads.
+/// Prints a body as it arrives. Reading continues while stdout is blocked, for example by a pager,
+/// because a node cancels the call of a client that stops reading. `write` returns `false` once
+/// stdout is closed.
 pub fn print(
     body: impl Read + Send + 'static,
     mut write: impl FnMut(&[u8]) -> Result<bool, CliError>,
 ) -> Result<PrintEnd, CliError> {
-    for read in input::read_ahead(body, PIECE, WAITING) {
+    for read in input::read_ahead(body, CHUNK_SIZE, MAX_BUFFERED_CHUNKS) {
         match read {
             Ok(piece) if piece.is_empty() => return Ok(PrintEnd::Whole),
             Ok(piece) if write(&piece)? => {}
@@ -44,7 +44,7 @@ pub fn print(
     Ok(PrintEnd::Broken)
 }
 
-/// Shows the phase of a call, and what a job waits for.
+/// Shows the phase of a call, and what a job is waiting for.
 pub fn waiting(client: &ClusterClient, call: &str) -> Progress {
     let (client, call) = (client.clone(), call.to_owned());
     Progress::watched(format!("call {call}"), move || {
@@ -55,7 +55,7 @@ pub fn waiting(client: &ClusterClient, call: &str) -> Progress {
     })
 }
 
-/// The record of a call whose prints have ended.
+/// Waits for the final record of a call whose output stream has ended.
 pub fn ended(client: &ClusterClient, call: &str) -> Result<CallView, CliError> {
     client.await_call(call, WAIT_STEP, WAIT_STEP + MARGIN)
 }

@@ -16,7 +16,7 @@ use crate::id::{FunctionKey, Name};
 Example:
   faasm functions alice")]
 pub struct FunctionsArgs {
-    /// Only this user's.
+    /// List only this user's functions.
     user: Option<String>,
 }
 
@@ -26,12 +26,11 @@ pub struct FunctionsArgs {
 Example:
   faasm delete alice/hello")]
 pub struct DeleteArgs {
-    /// The function, as USER/NAME.
+    /// Function to delete.
     #[arg(value_name = "USER/NAME")]
     function: FunctionKey,
 }
 
-/// Lists functions.
 pub fn list(globals: &GlobalArgs, args: &FunctionsArgs) -> Result<(), CliError> {
     let user = args.user.as_deref().map(Name::new).transpose();
     let user = user.map_err(|error| CliError::new(ExitCodes::Usage, error.to_string()))?;
@@ -39,17 +38,16 @@ pub fn list(globals: &GlobalArgs, args: &FunctionsArgs) -> Result<(), CliError> 
     out::report(globals, &functions, table(&functions))
 }
 
-/// Removes a function.
 pub fn delete(globals: &GlobalArgs, args: &DeleteArgs) -> Result<(), CliError> {
     let deleted = ClusterClient::find(globals)?.delete_function(&args.function)?;
-    out::report(globals, &deleted, format!("deleted {}", deleted.deleted))
+    out::report(globals, &deleted, format!("Deleted {}", deleted.deleted))
 }
 
-/// `NAME=value`, or `NAME` for the value that it has here.
+/// Parses `NAME=value`, or `NAME` to forward the local value.
 pub fn variable(option: &str, text: &str) -> Result<(String, String), CliError> {
     let wrong = |why: String| CliError::new(ExitCodes::Usage, format!("{option}: {why}"));
     match text.split_once('=') {
-        Some(("", _)) => Err(wrong("a name is missing before the =".into())),
+        Some(("", _)) => Err(wrong("missing variable name before `=`".into())),
         Some((name, value)) => Ok((name.trim().to_owned(), value.to_owned())),
         None => match std::env::var(text) {
             Ok(value) => Ok((text.to_owned(), value)),

@@ -1,4 +1,5 @@
-//! Which files of this machine go with a job, and which of them at once: the others are sent when ranks read them.
+//! Collects the local files that a job receives. Small files go into the input bundle; the others
+//! are uploaded lazily, when a rank reads them.
 
 use std::collections::VecDeque;
 use std::fs::{self, Metadata};
@@ -12,11 +13,11 @@ use super::out;
 use crate::wire::bundle::{self, LateFile};
 use crate::wire::late::SHORT;
 
-/// Longest file whose bytes go with the job at once, and about how many bytes do in all.
+/// Maximum size of a file that is included in the bundle.
 const MAX_SHORT: u64 = SHORT;
+/// Once the bundle exceeds this size, all further files are uploaded lazily.
 const MAX_AT_ONCE: usize = 8 << 20;
 
-/// The files that go with a job.
 pub struct GivenFiles<'a> {
     archive: Vec<u8>,
     folder: &'a mut Folder,
@@ -25,12 +26,12 @@ pub struct GivenFiles<'a> {
 }
 
 impl<'a> GivenFiles<'a> {
-    /// None yet, behind what is in the archive.
+    /// Files are appended to `archive`.
     pub fn new(archive: Vec<u8>, folder: &'a mut Folder) -> Self {
         Self { archive, folder, late: Vec::new(), sources: Vec::new() }
     }
 
-    /// The archive, and the files whose bytes it does not have.
+    /// Returns the bundle and the files to upload lazily.
     pub fn finish(mut self) -> (Vec<u8>, LateSources) {
         let sources = LateSources::new(self.sources, &self.late);
         if !self.late.is_empty() {
@@ -40,7 +41,7 @@ impl<'a> GivenFiles<'a> {
         (self.archive, sources)
     }
 
-    /// Adds a file or a folder that the command line names: a link there is what it leads to.
+    /// Adds a file or directory from the command line, following a symbolic link.
     pub fn add_named(&mut self, path: &Path) -> Result<(), CliError> {
         let about = fs::metadata(path).map_err(|error| CliError::file(path, &error))?;
         match about.is_dir() {
@@ -49,7 +50,7 @@ impl<'a> GivenFiles<'a> {
         }
     }
 
-    /// Adds all that is in the working directory, but for hidden folders: what is deep in it last.
+    /// Adds the working directory in breadth-first order, except for hidden directories.
     pub fn add_all(&mut self) -> Result<(), CliError> {
         let home = self.folder.home().to_owned();
         let about = fs::metadata(&home).map_err(|error| CliError::file(&home, &error))?;
@@ -64,7 +65,7 @@ impl<'a> GivenFiles<'a> {
         while let Some(folder) = folders.pop_front() {
             let failed = |error| CliError::file(&folder, &error);
             let entries = match fs::read_dir(&folder) {
-                // What its user may not read is nothing that the command line named.
+                // Skip an unreadable directory that the user did not ask for explicitly.
                 Err(_) if is_home && folder != top => continue,
                 entries => entries.map_err(failed)?,
             };
@@ -74,7 +75,7 @@ impl<'a> GivenFiles<'a> {
             }
             paths.sort();
             for path in paths {
-                // It may have gone a moment ago.
+                // The file may have just been removed.
                 let Ok(about) = path.symlink_metadata() else { continue };
                 let name = path.file_name().unwrap_or_default().as_encoded_bytes();
                 if is_home && about.is_dir() && name.starts_with(b".") {
@@ -82,7 +83,8 @@ impl<'a> GivenFiles<'a> {
                 }
                 if is_home && self.folder.is_full() {
                     out::note(format_args!(
-                        "mpirun: this folder has more than {} files: {} and what is deeper stays here",
+                        "mpirun: the working directory has more than {} files; skipping {} and \
+                         all remaining files",
                         bundle::MAX_GIVEN,
                         path.display()
                     ));
@@ -97,12 +99,13 @@ impl<'a> GivenFiles<'a> {
         Ok(())
     }
 
-    /// Adds one entry. Links go as links, if they lead to what goes along.
+    /// Adds one entry. A link is sent as a link, provided that its target is visible to the job.
     fn add(&mut self, path: &Path, about: &Metadata) -> Result<(), CliError> {
         if about.is_symlink() {
             let Some(target) = self.folder.target(path) else {
                 out::note(format_args!(
-                    "mpirun: {} leads out of this folder: the ranks have it if --file names it",
+                    "mpirun: skipping the link {}, which points outside the working directory; \
+                     use --file to include it",
                     path.display()
                 ));
                 return Ok(());

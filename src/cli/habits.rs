@@ -1,11 +1,11 @@
-//! What people are used to from other MPIs: long options with a single dash, as `-np 4` and `-hostfile F`;
-//! and from writing: a space behind a comma.
+//! Rewrites the command line to accept two common spellings: the single-dash long options of other
+//! MPI launchers (`-np 4`, `-hostfile F`), and a space after a comma in a list.
 
 use std::ffi::OsString;
 
 use clap::{ArgAction, Command};
 
-/// Options of `mpirun` with one dash, and what they are called here.
+/// Single-dash options of `mpirun` and their canonical names.
 const HABITS: &[(&str, &str)] = &[
     ("-np", "--np"),
     ("-host", "--hosts"),
@@ -17,8 +17,8 @@ const HABITS: &[(&str, &str)] = &[
     ("-oversubscribe", "--oversubscribe"),
 ];
 
-/// A command line with such options under their own names, and with each list as one word. What stands
-/// behind the program of `mpirun` is its own.
+/// Replaces single-dash options with their canonical names and joins each list into one word. The
+/// arguments after the program of `mpirun` are left unchanged.
 pub fn translated(root: &mut Command, mut words: Vec<OsString>) -> Vec<OsString> {
     root.build();
     let mut command = &*root;
@@ -47,7 +47,7 @@ pub fn translated(root: &mut Command, mut words: Vec<OsString>) -> Vec<OsString>
     words
 }
 
-/// Whether the word behind an option is its value.
+/// Whether the next word is the option's value.
 fn takes_next(command: &Command, option: &str) -> bool {
     find_option(command, option)
         .is_some_and(|arg| matches!(arg.get_action(), ArgAction::Set | ArgAction::Append))

@@ -1,4 +1,5 @@
-//! Commands that messages suggest. Pasted into the same shell, they reach the same cluster.
+//! Completes the commands that messages suggest, so that they reach the same cluster when pasted
+//! into the same shell.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -7,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::GlobalArgs;
 
-/// Commands that ask no cluster.
+/// Commands that do not contact a cluster.
 const OFFLINE: [&str; 13] = [
     "node",
     "use",
@@ -24,28 +25,28 @@ const OFFLINE: [&str; 13] = [
     "cert issue",
 ];
 
-/// The options that named the cluster, each with a space before it.
+/// The options that selected the cluster, each preceded by a space.
 static OPTIONS: OnceLock<String> = OnceLock::new();
 
 static IS_TEMPORARY: AtomicBool = AtomicBool::new(false);
 
-/// Notes that the cluster ends with this command, so that nobody can ask it about a call later.
+/// Records that the cluster stops with this command, so that `faasm status` is not suggested.
 pub fn cluster_is_temporary() {
     IS_TEMPORARY.store(true, Ordering::Relaxed);
 }
 
-/// Notes how this command line named its cluster.
+/// Records the options that selected the cluster.
 pub fn remember(globals: &GlobalArgs) {
     OPTIONS.get_or_init(|| options(globals));
 }
 
-/// The command line `faasm WORDS` for this cluster.
+/// Returns the command line `faasm WORDS` for the selected cluster.
 pub fn command(words: &str) -> String {
     completed(words, OPTIONS.get().map_or("", String::as_str))
 }
 
-/// A message in which each `faasm …` between backticks is for this cluster. Nodes write such hints
-/// too, and cannot know how the client named them.
+/// Adds the cluster options to each `faasm …` command that a message quotes in backticks. This also
+/// covers hints from nodes, which cannot know how the client addressed them.
 pub fn pasteable(message: &str) -> String {
     let message = match message.split_once(" see `faasm status ") {
         Some((before, _)) if IS_TEMPORARY.load(Ordering::Relaxed) => {
@@ -64,15 +65,15 @@ pub fn pasteable(message: &str) -> String {
     text
 }
 
-/// One word for a shell.
+/// Quotes a word for the shell.
 pub fn quote(word: impl AsRef<OsStr>) -> String {
     let word = word.as_ref().to_string_lossy();
-    // Only a NUL cannot be quoted, and no argument has one.
+    // Quoting fails only for a NUL byte, which an argument cannot contain.
     shlex::try_quote(&word).unwrap_or_default().into_owned()
 }
 
 fn options(globals: &GlobalArgs) -> String {
-    // Messages end up in logs: a token is repeated only as the name of its file.
+    // Messages end up in logs, so repeat the path of a token file but never a token.
     let token = |given: &String| quote(if Path::new(given).is_file() { given } else { "TOKEN" });
     let typed = [
         ("--data-dir", globals.data_dir.as_ref().map(quote)),
@@ -90,7 +91,7 @@ fn completed(words: &str, options: &str) -> String {
     if is_offline || is_mention || words.contains(" --data-dir") || words.contains(" --cluster") {
         return format!("faasm {words}");
     }
-    // What follows the program of `mpirun`, or two dashes, is the function's.
+    // Words after the program of `mpirun`, or after `--`, would be passed to the function.
     match words.starts_with("mpirun ") || words.contains(" -- ") {
         true => format!("faasm{options} {words}"),
         false => format!("faasm {words}{options}"),

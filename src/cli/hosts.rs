@@ -1,5 +1,5 @@
-//! The nodes that `faasm mpirun` may use, as other MPIs have them named: a node that is named twice takes
-//! two ranks, and a file may name them.
+//! Parses the host lists and hostfiles of `faasm mpirun`. As with other MPI launchers, a node that
+//! is listed twice gets two slots.
 
 use std::path::Path;
 use std::str::FromStr;
@@ -10,10 +10,10 @@ use crate::config::text;
 use crate::id::NodeId;
 use crate::jobs::HostSpec;
 
-/// Largest hosts file, in bytes: batch systems write a line for each rank.
+/// Maximum size of a hostfile in bytes. Batch systems write one line per rank.
 const MAX_FILE: u64 = 4 << 20;
 
-/// A node as it is named: `n2`, or `n2:4` for at most 4 ranks, or `n2:0` for none.
+/// One entry of a host list: `n2`, `n2:4` for at most 4 ranks, or `n2:0` for none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NamedHost {
     node: NodeId,
@@ -25,7 +25,7 @@ impl FromStr for NamedHost {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong = || {
-            format!("`{text}` is not a host: write nodes as n2 or, with a number of ranks, n2:4")
+            format!("invalid host `{text}`: expected a node such as n2, or n2:4 to limit its ranks")
         };
         match &entries(text)?[..] {
             [(name, slots)] => Ok(Self { node: name.parse().map_err(|_| wrong())?, slots: *slots }),
@@ -34,8 +34,8 @@ impl FromStr for NamedHost {
     }
 }
 
-/// The nodes of a job, and how many ranks each takes at most: by their names on the command line and in a
-/// file. Where both name some, the file only says how many ranks they take.
+/// Returns the nodes of a job with their slot counts. If both the command line and the file list
+/// nodes, the file only supplies missing slot counts.
 pub fn hosts(named: &[NamedHost], file: Option<&Path>) -> Result<Vec<HostSpec>, CliError> {
     let listed = match file {
         Some(path) => {
@@ -54,14 +54,17 @@ pub fn hosts(named: &[NamedHost], file: Option<&Path>) -> Result<Vec<HostSpec>, 
         all.iter().copied().map(with_slots).filter(|host| host.slots != Some(0)).collect();
     if hosts.is_empty() && !all.is_empty() {
         let all: Vec<_> = all.iter().map(HostSpec::to_string).collect();
-        let message = format!("{} takes no ranks: name a node that does", all.join(","));
+        let message = format!(
+            "the host list {} has no slots; specify a node with at least one",
+            all.join(",")
+        );
         return Err(CliError::new(ExitCodes::Usage, message));
     }
     Ok(hosts)
 }
 
-/// Each node once, in the order in which they are named first. One that is named once and without a number
-/// takes as many ranks as it has room for.
+/// Merges the entries of each node, in order of first appearance. A node that is listed once
+/// without a count is limited only by its capacity.
 fn together(named: &[NamedHost]) -> Vec<HostSpec> {
     let mut hosts: Vec<HostSpec> = Vec::new();
     for host in named {
@@ -76,8 +79,8 @@ fn together(named: &[NamedHost]) -> Vec<HostSpec> {
     hosts
 }
 
-/// The nodes that a file names, a line each: `n2`, `n2:4` or `n2 slots=4`. A file of another cluster, which
-/// names none, is passed over.
+/// Parses a hostfile, whose lines have the form `n2`, `n2:4` or `n2 slots=4`. A file that lists no
+/// faasm node was written for another cluster and is ignored.
 fn listed(text: &str, path: &Path) -> Result<Vec<NamedHost>, CliError> {
     let (mut hosts, mut unknown) = (Vec::new(), None);
     for (at, line) in (1..).zip(text.lines()) {
@@ -94,14 +97,16 @@ fn listed(text: &str, path: &Path) -> Result<Vec<NamedHost>, CliError> {
     match unknown {
         Some((at, name)) if !hosts.is_empty() => {
             let message = format!(
-                "{}, line {at}: `{name}` is not a node of this cluster: `faasm nodes` shows them",
+                "{}, line {at}: unknown node `{name}`; `faasm nodes` lists the nodes of this \
+                 cluster",
                 path.display()
             );
             Err(CliError::new(ExitCodes::Usage, message))
         }
         _ if hosts.is_empty() => {
             out::note(format_args!(
-                "faasm: {} names no node as n1, n2 and so on: ranks go where the cluster has room",
+                "faasm: {} lists no faasm nodes (n1, n2, ...); placing ranks on any node with \
+                 capacity",
                 path.display()
             ));
             Ok(hosts)
@@ -110,7 +115,7 @@ fn listed(text: &str, path: &Path) -> Result<Vec<NamedHost>, CliError> {
     }
 }
 
-/// The names on a line, each with its slots: `n1:4`, `n1 4`, `n1 slots=4`, `n1, n2`.
+/// Parses the names and slot counts on one line: `n1:4`, `n1 4`, `n1 slots=4` or `n1, n2`.
 fn entries(line: &str) -> Result<Vec<(String, Option<u32>)>, String> {
     let line = line.to_lowercase().replace([',', ';', '"', '\''], " ");
     let line = line.replace('=', " = ").replace(':', " : ");
@@ -118,11 +123,11 @@ fn entries(line: &str) -> Result<Vec<(String, Option<u32>)>, String> {
     let mut entries: Vec<(String, Option<u32>)> = Vec::new();
     let mut rest = &words[..];
     let is_number = |word: &str| word.parse::<i64>().is_ok();
-    let count = |word: &str| word.parse().map_err(|_| format!("`{word}` is not a number of slots"));
+    let count = |word: &str| word.parse().map_err(|_| format!("invalid slot count `{word}`"));
     loop {
         rest = match (rest, entries.last_mut()) {
             ([], _) => return Ok(entries),
-            // Files of other clusters have columns of their own.
+            // Hostfiles of other clusters may have unknown columns.
             (_, Some((name, _))) if name.parse::<NodeId>().is_err() => return Ok(entries),
             (
                 [":", "slots", "=", number, rest @ ..]
@@ -176,7 +181,7 @@ mod tests {
         ] {
             assert_eq!(named(names).unwrap(), due, "{names:?}");
         }
-        assert!(named(&["n1:0"]).unwrap_err().contains("takes no ranks"));
+        assert!(named(&["n1:0"]).unwrap_err().contains("has no slots"));
         for wrong in ["", "x", "n0", "n1:", "n1:x", "n1:-1"] {
             assert!(wrong.parse::<NamedHost>().is_err(), "{wrong}");
         }

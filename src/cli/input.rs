@@ -1,4 +1,5 @@
-//! The input of a call, from the command line or a file. One that is too large is refused unread.
+//! Reads the input of a call from the command line or a file. An oversized file is rejected without
+//! being read.
 
 use std::fs::File;
 use std::io::{self, Read, Seek};
@@ -11,7 +12,8 @@ use super::table::size;
 use crate::blobs::MAX_BLOB;
 use crate::config::units::format_size;
 
-/// The text, or the bytes of the file, where `-` is stdin; nothing without either.
+/// Returns `text`, or else the contents of `file`, where `-` means stdin. Without either, the input
+/// is empty.
 pub fn named(text: Option<&str>, file: Option<&Path>) -> Result<Vec<u8>, CliError> {
     match (text, file) {
         (Some(text), _) => Ok(text.into()),
@@ -25,14 +27,13 @@ pub fn named(text: Option<&str>, file: Option<&Path>) -> Result<Vec<u8>, CliErro
     }
 }
 
-/// Stdin without a buffer.
+/// Returns an unbuffered handle for stdin.
 pub fn stdin() -> io::Result<File> {
     io::stdin().as_fd().try_clone_to_owned().map(File::from)
 }
 
-/// An error of reading stdin.
 pub fn stdin_failed(error: io::Error) -> CliError {
-    CliError::local(format!("stdin: {error}"))
+    CliError::local(format!("failed to read stdin: {error}"))
 }
 
 /// Reads a file from its position to its end.
@@ -40,20 +41,20 @@ pub fn read(mut file: &File) -> io::Result<Vec<u8>> {
     // A pipe has neither a length nor a position.
     let length = file.metadata()?.len().saturating_sub(file.stream_position().unwrap_or(0));
     match length > MAX_BLOB {
-        true => Err(too_large(&size(length))),
+        true => Err(too_large(&format!("the input ({})", size(length)))),
         false => read_stream(file),
     }
 }
 
-/// Reads what has no length that is known before.
+/// Reads a stream whose length is not known in advance.
 pub fn read_stream(from: impl Read) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     from.take(MAX_BLOB + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > MAX_BLOB { Err(too_large("this")) } else { Ok(bytes) }
+    if bytes.len() as u64 > MAX_BLOB { Err(too_large("the input")) } else { Ok(bytes) }
 }
 
-/// Reads pieces of up to `size` bytes on a detached thread, at most `ahead` before the receiver. The
-/// last piece is empty or an error.
+/// Reads chunks of up to `size` bytes on a detached thread, which stays at most `ahead` chunks
+/// ahead of the receiver. The last chunk is empty or an error.
 pub fn read_ahead(
     mut from: impl Read + Send + 'static,
     size: usize,
@@ -76,8 +77,8 @@ pub fn read_ahead(
 
 fn too_large(what: &str) -> io::Error {
     io::Error::other(format!(
-        "{what} is more than the {} that an input may have; functions read larger data from files: \
-         `faasm files put FILE USER/PATH`",
+        "{what} exceeds the limit of {}; upload larger data as a file with `faasm files put \
+         FILE USER/PATH`",
         format_size(MAX_BLOB)
     ))
 }

@@ -1,19 +1,19 @@
-//! MPI jobs for people: where their ranks are, who sent how much to whom.
+//! Formats MPI jobs: the placement of their ranks and the traffic between them.
 
 use std::collections::BTreeMap;
 
 use super::table::{TextTable, size};
 use crate::api::calls::{CallsView, JobView};
 
-/// Most ranks or nodes whose traffic is shown as a matrix; of more it is a list.
+/// Traffic between more ranks or nodes than this is shown as a list instead of a matrix.
 const MATRIX: usize = 16;
 
-/// A text with another one below it, if that says anything.
+/// Appends `more` as a new paragraph, unless it is empty.
 pub fn below(text: String, more: String) -> String {
     if more.is_empty() { text } else { format!("{text}\n\n{more}") }
 }
 
-/// Adds what a record says of its ranks; gives their traffic.
+/// Adds the job's rows to `table`, and returns its formatted traffic.
 pub fn add(table: &mut TextTable, job: &JobView) -> String {
     let nodes: Vec<_> = job.nodes.iter().map(|on| format!("{}:{}", on.node, on.ranks)).collect();
     table.row(["ranks".to_owned(), format!("{} ({})", job.ranks, nodes.join(" "))]);
@@ -55,7 +55,7 @@ fn traffic(job: &JobView) -> String {
     format!("messages/bytes\n{table}")
 }
 
-/// The jobs among the living calls: their ranks by node.
+/// Formats the running jobs, with one row per job and node.
 pub fn running(view: &CallsView) -> String {
     let mut table = TextTable::new(&["JOB", "NODE", "RANKS", "MESSAGES", "BYTES"]);
     let mut any = false;

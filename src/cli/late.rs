@@ -1,4 +1,8 @@
-//! Files that go with a job, but for their bytes: those are sent when a rank reads them.
+//! The client side of lazy upload: sends the contents of a job's input files when a rank reads
+//! them.
+//!
+//! The client long-polls the job for the parts that ranks need, and uploads them with read-ahead.
+//! It first offers a large part by its hash, since the cluster's content cache may have it.
 
 use std::collections::HashSet;
 use std::fs::File;
@@ -15,41 +19,40 @@ use crate::id::BlobHash;
 use crate::wire::bundle::LateFile;
 use crate::wire::late::{LatePacks, LatePart, PART, SHORT, pack_of};
 
-/// How long one question waits for the next part that is wanted.
+/// Duration of one long poll for requested parts.
 const WAIT: Duration = Duration::from_secs(5);
-/// After so many failures in a row nothing more is sent, and the pause behind one.
+/// The uploader stops after this many consecutive failures.
 const FAILURES: u32 = 50;
 const PAUSE: Duration = Duration::from_millis(200);
-/// Bytes that are sent with a part that is wanted, of what is behind it: who reads goes on reading.
+/// Bytes uploaded beyond a requested part, since reads are usually sequential.
 const AHEAD: u64 = 3 * PART;
-/// The same in files, and parts that are sent at once.
 const AHEAD_FILES: u32 = 200;
 const AT_ONCE: usize = 4;
-/// As long as all of that is on the cluster already, so many times as much is offered.
+/// Read-ahead continues for up to this many rounds while every part is already cached.
 const AHEAD_KNOWN: usize = 20;
-/// Shorter parts are sent at once: to offer them would take as long.
+/// Smaller parts are uploaded directly, because an offer would take as long.
 const OFFERED: usize = 16 << 10;
 
-/// A file whose bytes are sent late.
+/// A local file that is uploaded lazily.
 #[derive(Debug, Clone)]
 pub struct LateSource {
-    /// Where it is.
     pub path: PathBuf,
-    /// How long it was when the job began.
+    /// The size when the job started.
     pub size: u64,
 }
 
-/// The files of a job whose bytes are sent late.
+/// All lazily uploaded files of a job.
 #[derive(Debug, Default)]
 pub struct LateSources {
     files: Vec<LateSource>,
-    /// Which of them are sent together.
+    /// For each pack of small files that are uploaded together, their indices in `files`.
     packs: Vec<Vec<usize>>,
 }
 
 impl LateSources {
-    /// Files, and what the job is told of each.
+    /// `entries` has the bundle's entry for each of `files`, in the same order.
     pub fn new(files: Vec<LateSource>, told: &[LateFile]) -> Self {
+        debug_assert_eq!(files.len(), told.len(), "every lazy file should have a bundle entry");
         let (mut rule, mut packs) = (LatePacks::default(), Vec::<Vec<usize>>::new());
         for (index, file) in told.iter().enumerate() {
             let place = rule.next(&file.path, file.size);
@@ -62,7 +65,7 @@ impl LateSources {
         Self { files, packs }
     }
 
-    /// What a number names: a file, or several that are sent together.
+    /// Returns the files that `number` identifies: a single file, or the files of a pack.
     fn of(&self, number: u32) -> Vec<&LateSource> {
         let index = match pack_of(number) {
             None => return self.files.get(number as usize).into_iter().collect(),
@@ -72,13 +75,14 @@ impl LateSources {
         files.filter_map(|file| self.files.get(*file)).collect()
     }
 
-    /// The bytes of a part.
     fn read(&self, part: LatePart) -> Result<Vec<u8>, CliError> {
         let mut bytes = Vec::new();
         for file in self.of(part.file) {
             let read = read(file, part.part).map_err(|error| {
                 let error = CliError::file(&file.path, &error);
-                out::note(format_args!("faasm: error: a rank reads what is not here: {error}"));
+                out::note(format_args!(
+                    "faasm: error: failed to read an input file that a rank requested: {error}"
+                ));
                 error
             })?;
             bytes.extend(read);
@@ -86,7 +90,8 @@ impl LateSources {
         Ok(bytes)
     }
 
-    /// The parts behind one: of the same file, then of those behind it; or what comes together behind what does.
+    /// Returns the parts to read ahead: the rest of the same file, then the following files of the
+    /// same size class. For a pack, returns the following packs.
     fn ahead(&self, LatePart { file, part }: LatePart) -> Vec<LatePart> {
         let (mut found, mut bytes) = (Vec::new(), 0);
         let is_long = |number: u32| self.of(number).first().is_some_and(|file| file.size > SHORT);
@@ -108,7 +113,7 @@ impl LateSources {
     }
 }
 
-/// Sends parts of files to a job until this process ends, on a thread of its own.
+/// Serves the job's requests for parts on a background thread, until the process exits.
 pub fn follow(client: Arc<ClusterClient>, call: String, files: LateSources) {
     if files.files.is_empty() {
         return;
@@ -133,7 +138,7 @@ struct LateSender {
     call: String,
     files: LateSources,
     sent: HashSet<LatePart>,
-    /// The cluster keeps what jobs had, and says so.
+    /// Cleared once an offer fails, after which parts are always uploaded.
     offers: AtomicBool,
 }
 
@@ -165,7 +170,7 @@ impl LateSender {
         }
     }
 
-    /// Sends parts, some at once; whether the cluster had all of them.
+    /// Uploads parts in parallel. Returns whether all of them were already cached.
     fn send_all(&self, parts: &[LatePart]) -> Result<bool, CliError> {
         std::thread::scope(|scope| {
             let portions = parts.chunks(parts.len().div_ceil(AT_ONCE).max(1));
@@ -179,7 +184,7 @@ impl LateSender {
         })
     }
 
-    /// Sends a part, unless the cluster has it; whether it had.
+    /// Uploads a part unless the cluster has it cached. Returns whether it was cached.
     fn send(&self, part: LatePart) -> Result<bool, CliError> {
         let bytes = self.files.read(part)?;
         let put = |keep| self.client.put_part(&self.call, part, &bytes, keep).map(|_| false);
@@ -189,14 +194,14 @@ impl LateSender {
         match self.client.offer_part(&self.call, part, BlobHash::of(&bytes)) {
             Ok(missing) if missing.wanted.is_empty() => return Ok(true),
             Ok(_) => {}
-            // An older node does not know the question.
+            // Older nodes do not support offers.
             Err(_) => self.offers.store(false, Ordering::Relaxed),
         }
         put(true)
     }
 }
 
-/// A part of a file, which is as long as it was: what was cut off meanwhile is zeros.
+/// Reads one part of a file. If the file was truncated after the job started, pads with zeros.
 fn read(file: &LateSource, part: u32) -> io::Result<Vec<u8>> {
     let at = u64::from(part) * PART;
     let len = PART.min(file.size.saturating_sub(at));
@@ -231,7 +236,7 @@ mod tests {
             let own = &all[at as usize..][..file.size as usize];
             assert_eq!(own, file.path.repeat(file.size as usize).as_bytes());
         }
-        // An older node asks for each by itself.
+        // Older nodes request each file separately.
         assert_eq!(sources.read(LatePart { file: 2, part: 0 }).unwrap(), b"bb");
         let next = LatePart { file: 3, part: 0 };
         assert_eq!(sources.ahead(LatePart { file: 2, part: 0 }), [next]);

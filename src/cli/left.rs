@@ -1,4 +1,5 @@
-//! Files of jobs that stayed on the cluster, since nobody asked for them when the job was started.
+//! Downloads the output files of a job, which stay on the cluster unless the job was started with
+//! `--in-place` or `--save`.
 
 use std::path::Path;
 
@@ -6,26 +7,23 @@ use super::client::ClusterClient;
 use super::exit::CliError;
 use super::{bundle, out, transfer};
 use crate::api::calls::CallView;
+use crate::plural::counted;
 use crate::wire::bundle::MAGIC;
 use crate::wire::jobs;
 
-/// Says what the ranks wrote that is not here, and how to get it.
+/// Tells the user how many files the job left on the cluster, and how to download them.
 pub fn say(record: &CallView) {
     let note = record.job.as_ref().map_or("", |job| &job.note);
     if let Some(files) = jobs::written(note) {
-        let (call, files) = (&record.call, counted(files));
+        let (call, files) = (&record.call, counted(files, "file"));
         out::note(format_args!(
-            "faasm: the ranks wrote {files}, which the cluster keeps for 10 minutes: `faasm output {call} \
-             --save .` brings them here. With --in-place they come by themselves"
+            "faasm: the ranks wrote {files}, which the cluster keeps for 10 minutes; download \
+             with `faasm output {call} --save .`, or run the job with --in-place"
         ));
     }
 }
 
-fn counted(files: usize) -> String {
-    if files == 1 { "1 file".to_owned() } else { format!("{files} files") }
-}
-
-/// Brings a file of a job, named by its whole path there.
+/// Downloads one file of a job. `from` is its absolute path in the job.
 pub fn bring(
     client: &ClusterClient,
     call: &str,
@@ -34,12 +32,12 @@ pub fn bring(
     transfer::save(client.download_job_file(call, from)?, Some(to))
 }
 
-/// Puts what the ranks of a job wrote into a folder.
+/// Downloads all files that a job wrote into `directory`.
 pub fn save(client: &ClusterClient, call: &str, folder: &Path) -> Result<(), CliError> {
     let output = client.call_output(call, true)?;
     let here = std::env::current_dir().unwrap_or_default();
     let count = if output.starts_with(MAGIC) {
-        // The ranks worked in the folder in which the job was started, or in the root.
+        // The ranks ran in the directory in which the job was started, or in the root.
         let fetch = |name: &str, to: &Path| {
             bring(client, call, (&here.join(name), to))
                 .or_else(|_| bring(client, call, (&Path::new("/").join(name), to)))
@@ -57,6 +55,6 @@ pub fn save(client: &ClusterClient, call: &str, folder: &Path) -> Result<(), Cli
         }
         written.files.len()
     };
-    out::note(format_args!("faasm: {} in {}", counted(count), folder.display()));
+    out::note(format_args!("faasm: saved {} to {}", counted(count, "file"), folder.display()));
     Ok(())
 }

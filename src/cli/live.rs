@@ -1,5 +1,5 @@
-//! The folder of a job that runs: what its ranks write appears here within a second, and what its user changes
-//! here reaches them.
+//! Synchronises the working directory with a running job (`--in-place`). Files that ranks write
+//! appear locally within about a second, and local changes are uploaded to the job.
 
 use std::collections::{HashMap, HashSet};
 use std::fs;
@@ -16,25 +16,25 @@ use super::exit::CliError;
 use super::folder::{FileStamp, Folder, stamp};
 use super::stopped::Stopped;
 
-/// Between two looks; and how many times as long as a look takes.
+/// Minimum pause between two rounds.
 const STEP: Duration = Duration::from_millis(400);
+/// The pause is at least this multiple of the duration of the last round.
 const TIMES: u32 = 3;
-/// Longer files come when the job has ended, and are not sent to one that runs.
+/// Larger files are downloaded when the job completes, and are not uploaded while it runs.
 const MOST: u64 = 4 << 20;
-/// Files that are looked at here, and how deep in the folder: a look must be quick.
+/// Limits on the number and the depth of local files, which keep a scan fast.
 const MAX_SEEN: usize = 200_000;
 const MAX_DEPTH: usize = 16;
-/// After so many failures in a row nothing more is tried.
+/// Synchronisation stops after this many consecutive failures.
 const FAILURES: u32 = 20;
 
-/// Keeps a folder in step with a job, on a thread of its own.
+/// A handle for the background thread that synchronises the directory.
 pub struct LiveFolder {
     stop: mpsc::Sender<()>,
     thread: JoinHandle<()>,
 }
 
 impl LiveFolder {
-    /// From now on.
     pub fn follow(
         client: Arc<ClusterClient>,
         call: String,
@@ -51,7 +51,7 @@ impl LiveFolder {
                 && stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout)
             {
                 let begun = Instant::now();
-                // What goes wrong here is made good when the job has ended.
+                // The final download makes up for a failed round.
                 failures = if live.step().is_ok() { 0 } else { failures + 1 };
                 pause = STEP.max(begun.elapsed() * TIMES);
             }
@@ -59,10 +59,10 @@ impl LiveFolder {
         Self { stop, thread }
     }
 
-    /// The job has ended. What is under way is finished.
+    /// Stops synchronising after the current round.
     pub fn end(self) {
         drop(self.stop);
-        // It says nothing, and cannot fail but by a panic, which has been told.
+        // The thread can only fail by panicking, which has already been reported.
         let _ = self.thread.join();
     }
 }
@@ -75,9 +75,9 @@ struct LiveState {
     /// older contents would replace what counts as sent.
     signal: Stopped,
     home: PathBuf,
-    /// What the last answer said.
+    /// The cursor from the job's last listing.
     since: u64,
-    /// Files of this folder as they were at the last look.
+    /// The local files at the last scan.
     seen: HashMap<PathBuf, FileStamp>,
 }
 
@@ -105,8 +105,8 @@ impl LiveState {
         self.send(&both)
     }
 
-    /// Sends what changed here since the last look, but for what the ranks changed, too: both stay where they are, and
-    /// what the ranks have gets a name of its own when the job has ended.
+    /// Uploads the local changes since the last scan, except for `conflicts`, which the ranks
+    /// changed too. The ranks' version of those is saved under another name when the job completes.
     fn send(&mut self, both: &HashSet<PathBuf>) -> Result<(), CliError> {
         let now = scan(&self.home);
         if self.signal.code().is_some() {
@@ -135,10 +135,10 @@ impl LiveState {
     }
 }
 
-/// The files of a folder that may go to a job which runs, as they are now.
+/// Returns the stamps of the local files that may be uploaded to a running job.
 fn scan(home: &Path) -> HashMap<PathBuf, FileStamp> {
     let (mut found, mut left) = (HashMap::new(), vec![(home.to_owned(), 0)]);
-    // What this process prints into is no file for the ranks.
+    // Skip the files to which this process's stdout and stderr are redirected.
     let printed = [1, 2]
         .map(|fd| fs::metadata(format!("/proc/self/fd/{fd}")).ok().map(|about| stamp(&about)));
     while let Some((folder, depth)) = left.pop() {

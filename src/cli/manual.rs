@@ -1,4 +1,4 @@
-//! `faasm completion` and `faasm man`, both made from the definition of the command line.
+//! `faasm completion` and `faasm man`, both generated from the clap definitions.
 
 use std::path::{Path, PathBuf};
 
@@ -18,7 +18,7 @@ Examples:
   faasm completion zsh > \"${fpath[1]}/_faasm\"
   faasm completion fish > ~/.config/fish/completions/faasm.fish")]
 pub struct CompletionArgs {
-    /// The shell.
+    /// Shell to generate the script for.
     #[arg(ignore_case = true)]
     shell: Shell,
 }
@@ -30,27 +30,26 @@ Examples:
   faasm man cluster up | man -l -
   faasm man --dir ~/.local/share/man/man1")]
 pub struct ManArgs {
-    /// The command whose page is printed [default: faasm itself].
+    /// Command whose page to print [default: faasm itself].
     command: Vec<String>,
-    /// Write its page and those of all commands below it into this folder.
-    #[arg(long, value_name = "FOLDER")]
+    /// Write the pages of the command and all its subcommands to this directory.
+    #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
 }
 
-/// Prints the script that completes commands and options.
 pub fn completion(mut root: Command, args: &CompletionArgs) -> Result<(), CliError> {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut root, "faasm", &mut script);
     out::bytes(&script)
 }
 
-/// Prints a man page, or writes many.
+/// Prints one man page, or writes a page per command to a directory.
 pub fn man(root: Command, args: &ManArgs) -> Result<(), CliError> {
     let mut root = root.disable_help_subcommand(true);
     root.build();
     let command = args.command.iter().try_fold(&root, |above, name| above.find_subcommand(name));
     let command = command.ok_or_else(|| {
-        let message = format!("there is no command {}: see `faasm help`", args.command.join(" "));
+        let message = format!("unknown command `{}`; see `faasm help`", args.command.join(" "));
         CliError::new(ExitCodes::Usage, message)
     })?;
     match &args.dir {
@@ -71,7 +70,7 @@ fn write_pages(command: &Command, folder: &Path) -> std::io::Result<()> {
 
 fn page(command: &Command) -> std::io::Result<Vec<u8>> {
     let mut page = Vec::new();
-    // The library would fill the lines of the examples into one paragraph.
+    // `clap_mangen` would reflow the examples into one paragraph.
     Man::new(command.clone().after_help(None::<&str>))
         .source(concat!("faasm ", env!("CARGO_PKG_VERSION")))
         .manual("faasm manual")

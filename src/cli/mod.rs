@@ -1,7 +1,7 @@
-//! The command line: `faasm node`, and the client of a cluster.
+//! The command line: `faasm node`, and the client commands for a cluster.
 //!
-//! Each command is a file: its arguments, and a function that runs it. [`client`] speaks HTTP,
-//! [`exit`] says how the process ends, [`table`] what people read.
+//! Each command has a module with its arguments and a function that runs it. [`client`] is the HTTP
+//! client, [`exit`] defines errors and exit codes, and [`out`] and [`table`] format the output.
 
 mod address;
 mod authority;
@@ -63,7 +63,7 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use self::exit::{CliError, ExitCodes};
 use crate::api::calls::ErrorBody;
 
-/// Runs WebAssembly functions on a cluster of equal nodes.
+/// Run WebAssembly functions on a cluster of peer nodes.
 #[derive(Debug, Parser)]
 #[command(name = "faasm", version, after_help = exit::HELP, max_term_width = 100)]
 struct Cli {
@@ -73,22 +73,22 @@ struct Cli {
     command: Command,
 }
 
-/// What every command takes.
+/// Options that every command accepts.
 #[derive(Debug, Clone, Default, Args)]
 pub struct GlobalArgs {
-    /// The local cluster's directory [env: FAASM_DATA_DIR; default: ~/.local/share/faasm]; for
-    /// `faasm node`, the node's own.
+    /// Data directory of the local cluster, or of the node for `faasm node` [env: FAASM_DATA_DIR;
+    /// default: ~/.local/share/faasm].
     #[arg(long, global = true, value_name = "D", help_heading = "Cluster")]
     pub data_dir: Option<PathBuf>,
-    /// Any other cluster: the HTTP address of one of its nodes, or its name for `faasm use`
-    /// [env: FAASM_CLUSTER].
+    /// Cluster to connect to instead of the local one: the HTTP address of a node, or a name from
+    /// `faasm use` [env: FAASM_CLUSTER].
     #[arg(long, global = true, value_name = "URL", help_heading = "Cluster")]
     pub cluster: Option<String>,
-    /// The token that says who you are, or a file with it [env: FAASM_TOKEN; default: the local cluster's].
+    /// Access token, or a file that contains it [env: FAASM_TOKEN; default: the local cluster's
+    /// admin token].
     #[arg(long, global = true, value_name = "TOKEN", help_heading = "Cluster")]
     pub token: Option<String>,
-    /// The certificate of the cluster's authority, for https [env: FAASM_CA; default: the local
-    /// cluster's].
+    /// CA certificate of the cluster, for HTTPS [env: FAASM_CA; default: the local cluster's].
     #[arg(long, global = true, value_name = "FILE", help_heading = "Cluster")]
     pub ca: Option<PathBuf>,
     /// Print JSON instead of tables.
@@ -98,96 +98,96 @@ pub struct GlobalArgs {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Make a project: a function in C, C++ or Rust, or an MPI program.
+    /// Create a project: a C, C++ or Rust function, or an MPI program.
     New(project::NewArgs),
-    /// Compile a project to a module.
+    /// Compile a project to a WebAssembly module.
     Build(project::BuildArgs),
-    /// Build a project and run it; needs no cluster.
+    /// Build and run a project, with or without a cluster.
     Run(project::RunArgs),
-    /// Build, upload and run a project on each save, and show its logs.
+    /// Rebuild, upload and run a project on every change, and show its logs.
     Dev(project::DevArgs),
-    /// Start, stop or look at a cluster on this machine.
+    /// Start, stop or inspect a cluster on this machine.
     Cluster(cluster::ClusterArgs),
-    /// Choose the cluster for later commands; name and list clusters.
+    /// Select the cluster for later commands, and manage named clusters.
     Use(named::UseArgs),
-    /// Register a function, or a new version of it.
+    /// Upload a function, or a new version of it.
     Upload(upload::UploadArgs),
-    /// Run a function: its output goes to stdout, its result becomes the exit code.
+    /// Call a function, print its output and exit with its result.
     Invoke(invoke::InvokeArgs),
-    /// Run an MPI program as a job of ranks: their output goes to stdout as it comes.
+    /// Run an MPI job and stream the output of its ranks.
     Mpirun(mpirun::MpirunArgs),
-    /// Show the record of a call.
+    /// Show the status of a call.
     Status(calls::StatusArgs),
     /// Print the output of a call.
     Output(calls::OutputArgs),
     /// Print what a call wrote to stdout and stderr.
     Logs(calls::LogsArgs),
-    /// End a call and all below it.
+    /// Cancel a call and all of its descendants.
     Cancel(calls::CancelArgs),
-    /// List calls: those that wait or run, or also those that ended.
+    /// List queued and running calls, and optionally completed ones.
     Ps(calls::PsArgs),
-    /// Watch the cluster: nodes, calls with their trees, jobs, functions, state and locks.
+    /// Monitor nodes, call trees, jobs, functions, state and locks.
     Top(top::TopArgs),
-    /// Run a call again that failed.
+    /// Retry a failed call.
     Retry(calls::RetryArgs),
-    /// Call functions again and again, at given times.
+    /// Call functions on a recurring schedule.
     Schedule(schedule::ScheduleArgs),
-    /// List the nodes.
+    /// List and manage the nodes of the cluster.
     Nodes(nodes::NodesArgs),
-    /// List the functions.
+    /// List functions.
     Functions(functions::FunctionsArgs),
-    /// Remove a function.
+    /// Delete a function.
     Delete(functions::DeleteArgs),
-    /// List, read, write and remove values of the state.
+    /// List, read, write and delete state values.
     State(state::StateArgs),
-    /// Send, bring, list and change the files of a user.
+    /// Upload, download and manage a user's files.
     Files(files::FilesArgs),
-    /// List the global locks on values: who holds them, who waits.
+    /// List global locks with their holders and waiters.
     Locks(state::tables::LocksArgs),
-    /// List the shards of the state: who owns them, who has copies.
+    /// List state shards with their owners and replicas.
     Shards(state::tables::ShardsArgs),
-    /// Add and remove users, their limits and tokens.
+    /// Manage users, their limits and their tokens.
     User(user::UserArgs),
-    /// Rotate and list certificates; make those of a cluster whose file is made by hand.
+    /// List and rotate certificates, or create them for a manually configured cluster.
     Cert(cert::CertArgs),
-    /// Run one node, until SIGTERM or SIGINT.
+    /// Run a node in the foreground until SIGTERM or SIGINT.
     Node(node::NodeArgs),
-    /// Print all settings of a node with their defaults, as a file for --options.
+    /// Print all node settings with their defaults, as a file for --options.
     Settings(settings::SettingsArgs),
-    /// Say which compilers for functions are missing, and install them.
+    /// Check for the compilers that functions need, and install missing ones.
     Setup(sdk::SetupArgs),
-    /// Compile C to a module, with the options of clang.
+    /// Compile C to a module; accepts clang options.
     Cc(sdk::CompilerArgs),
-    /// Compile C++ to a module, with the options of clang++.
+    /// Compile C++ to a module; accepts clang++ options.
     #[command(name = "c++", alias = "cxx")]
     Cxx(sdk::CompilerArgs),
-    /// Compile an MPI program in C.
+    /// Compile an MPI program written in C.
     Mpicc(sdk::CompilerArgs),
-    /// Compile an MPI program in C++.
+    /// Compile an MPI program written in C++.
     #[command(name = "mpic++", alias = "mpicxx")]
     Mpicxx(sdk::CompilerArgs),
-    /// Print the folder with the headers and tools for C and C++.
+    /// Print the directory that contains the C and C++ headers and tools.
     Sdk(sdk::SdkArgs),
-    /// Print the script that completes commands in a shell.
+    /// Print a shell completion script.
     Completion(manual::CompletionArgs),
     /// Print or write man pages.
     Man(manual::ManArgs),
 }
 
-/// Parses the command line and runs it. The exit codes are those of [`exit::HELP`].
+/// Parses and runs the command line. [`exit::HELP`] lists the exit codes.
 pub fn main() -> ExitCode {
     let line = habits::translated(&mut Cli::command(), std::env::args_os().collect());
     let cli = match parse(line) {
         Ok(cli) => cli,
         Err(error) => {
-            // A pipe that was closed is no error of ours, and there is nowhere else to say it.
+            // If printing fails, there is nowhere else to report it.
             let _printed = error.print();
             let code = if error.use_stderr() { ExitCodes::Usage as u8 } else { 0 };
             return ExitCode::from(code);
         }
     };
     colour::init();
-    // The options of these two do not name a cluster that a hint could ask.
+    // For these two commands, the options do not name a cluster that a hint could refer to.
     if !matches!(cli.command, Command::Node(_) | Command::Use(_)) {
         hint::remember(&cli.globals);
     }
@@ -199,7 +199,7 @@ pub fn main() -> ExitCode {
         Err(error) => {
             out::note(format_args!("faasm: error: {error}"));
             if let (true, Some(answer)) = (json, &error.answer) {
-                // Said on stderr already, should stdout be gone.
+                // The error is already on stderr, so a closed stdout loses nothing.
                 let _printed = out::json(&ErrorBody { error: (**answer).clone() }).is_ok();
             }
             ExitCode::from(error.exit as u8)
@@ -263,7 +263,7 @@ fn run(cli: Cli) -> Result<u8, CliError> {
 mod tests {
     use super::*;
 
-    /// Every command below `command`, with its path.
+    /// Returns all subcommands of `command` recursively, with their paths.
     fn all(command: &clap::Command, path: &str) -> Vec<(String, clap::Command)> {
         let mut found = Vec::new();
         for sub in command.get_subcommands().filter(|sub| sub.get_name() != "help") {

@@ -1,4 +1,4 @@
-//! `faasm mpirun`.
+//! `faasm mpirun`: packs a job's input, starts the job, streams its output and retrieves its files.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -24,18 +24,21 @@ use super::{GlobalArgs, bundle, late, left, out, program};
 use crate::api::calls::{CallView, ErrorView};
 use crate::calls::MAX_DEADLINE;
 use crate::jobs::RankMapping;
+use crate::plural::counted;
 use crate::wire::function::FunctionSettings;
 
 /// Arguments of `faasm mpirun`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-What the ranks write goes to stdout as it comes, whole lines of one rank. What comes on stdin goes to
-rank 0, also while the job runs.
-The exit code is the job's: 0 when all ranks ended with 0, else that of the first that did not, or
-the code of MPI_Abort; 125 when files that the ranks wrote did not come back. When this command ends
-before the job, so does the job; by SIGINT, SIGTERM or SIGHUP what it wrote comes back first.
-Files that the ranks wrote come back with --in-place or --save. Without them they stay on the cluster
-for 10 minutes, and a line on stderr says how many and how to get them.
+The output of the ranks is streamed to stdout, one complete line at a time. Stdin is forwarded to
+rank 0 while the job runs.
+
+The exit code is 0 if all ranks exit with 0. Otherwise it is the code of the first rank that failed,
+or the code passed to MPI_Abort. It is 125 if output files could not be retrieved. If this command
+exits early, the job is cancelled; on SIGINT, SIGTERM or SIGHUP, its files are retrieved first.
+
+Use --in-place or --save to download the files that the ranks wrote. Otherwise they stay on the
+cluster for 10 minutes, and a message on stderr says how to download them.
 
 Examples:
   faasm mpirun -n 8 ./jacobi.wasm 1024 400
@@ -44,56 +47,57 @@ Examples:
   faasm mpirun -n 4 --file in.lj --file pots --save results ./md.wasm -i in.lj
   faasm mpirun -n 6 --hosts n1,n2:4 --stdin input.txt alice/solver")]
 pub struct MpirunArgs {
-    /// How many ranks.
+    /// Number of ranks.
     #[arg(short = 'n', short_alias = 'c', long = "np", value_name = "N")]
     ranks: u32,
-    /// How ranks are laid out on nodes: slot fills one node after the other, node goes round.
-    #[arg(long, value_name = "HOW")]
+    /// How to assign ranks to nodes: `slot` fills one node after another, `node` is round-robin.
+    #[arg(long, value_name = "POLICY")]
     map_by: Option<RankMapping>,
-    /// The only nodes, in this order; n2:4 takes at most 4 ranks, as does n2 that is named 4 times.
+    /// Use only these nodes, in this order. n2:4, or n2 listed 4 times, allows at most 4 ranks on
+    /// n2.
     #[arg(short = 'H', long, alias = "host", value_name = "HOSTS", value_delimiter = ',')]
     hosts: Vec<NamedHost>,
-    /// A file that names the nodes, a line each: n2, n2:4 or n2 slots=4.
+    /// File that lists one node per line: n2, n2:4 or n2 slots=4.
     #[arg(long, alias = "machinefile", value_name = "FILE")]
     hostfile: Option<PathBuf>,
-    /// Name the rank before each line that it writes.
+    /// Prefix each line of output with its rank.
     #[arg(long)]
     tag_output: bool,
-    /// Longest time that the job may take, the wait for room included; a day if it is not said.
+    /// Time limit for the job, including the wait for capacity [default: one day].
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     timeout: Option<Duration>,
-    /// A file that rank 0 reads as stdin; - waits for the end of stdin itself before the job begins.
+    /// File that rank 0 reads as stdin; with -, read all of stdin before starting the job.
     #[arg(long, value_name = "FILE")]
     stdin: Option<PathBuf>,
-    /// A file or a folder that every rank finds by this path in its working directory; any number.
+    /// File or directory that every rank can read at the same path. Can be repeated.
     #[arg(long = "file", value_name = "PATH")]
     files: Vec<PathBuf>,
-    /// Let the ranks see all files of this folder, but for those in hidden folders.
+    /// Make the whole working directory visible to the ranks, except for hidden directories.
     #[arg(long)]
     folder: bool,
-    /// A variable of the environment of all ranks; NAME alone has the value that it has here, if it has
-    /// one. Any number.
+    /// Set an environment variable for all ranks; NAME alone forwards its local value, if set. Can
+    /// be repeated.
     #[arg(short = 'x', value_name = "NAME[=VALUE]")]
     environment: Vec<String>,
-    /// How many threads each rank may run at once; without this its share of its node's cores.
+    /// Maximum number of concurrent threads per rank [default: the rank's share of its node's
+    /// cores].
     #[arg(long, value_name = "N", value_parser = thread_count())]
     threads: Option<u32>,
-    /// Where to put the files that the ranks wrote.
-    #[arg(long, value_name = "FOLDER")]
+    /// Download the files that the ranks wrote to this directory.
+    #[arg(long, value_name = "DIR")]
     save: Option<PathBuf>,
-    /// Put the files that ranks wrote where they belong on this machine, and remove those that they
-    /// removed: in this folder, and outside of it where the command line names them.
+    /// Apply the files that the ranks write or remove to the working directory, and to paths
+    /// outside it that the command line mentions.
     #[arg(long, conflicts_with = "save")]
     in_place: bool,
-    /// Taken for the sake of scripts: more ranks than cores need no leave.
+    /// Accepted for compatibility; running more ranks than cores is always allowed.
     #[arg(long, hide = true)]
     oversubscribe: bool,
-    /// Taken for the sake of scripts.
+    /// Accepted for compatibility.
     #[arg(long, hide = true)]
     allow_run_as_root: bool,
-    /// The function, as USER/NAME, or a module's file, which is uploaded first, if it is not yet; and
-    /// what `main` is given after its name. All that comes after the program is its own; where there
-    /// is a -- among it, what is between the program and that are options of mpirun.
+    /// The function as USER/NAME, or a module file, which is uploaded if necessary, followed by the
+    /// arguments for `main`. If the arguments contain --, those before it are options of mpirun.
     #[arg(
         required = true,
         trailing_var_arg = true,
@@ -105,8 +109,8 @@ pub struct MpirunArgs {
 }
 
 impl MpirunArgs {
-    /// The words of a command line whose options stand between the program and a `--`, with those
-    /// before the program; `None` if there are none.
+    /// Moves options that are between the program and a `--` in front of the program. Returns
+    /// `None` if there are none.
     pub fn reordered(&self, words: &[OsString]) -> Option<Vec<OsString>> {
         let options = self.command.iter().skip(1).position(|word| word == "--")?;
         let (before, command) =
@@ -119,19 +123,18 @@ impl MpirunArgs {
         Some([before, options, std::slice::from_ref(program), own].concat())
     }
 
-    /// What the job says to the environment of its ranks.
+    /// Returns the environment variables of the ranks.
     fn variables(&self) -> Vec<String> {
         let name = FunctionSettings::THREADS_VARIABLE;
         let threads = self.threads.map(|threads| format!("{name}={threads}"));
         self.environment.iter().cloned().chain(threads).collect()
     }
 
-    /// How long the job may take.
     fn limit(&self) -> Duration {
         self.timeout.unwrap_or(MAX_DEADLINE).min(MAX_DEADLINE)
     }
 
-    /// The program, and what it is given.
+    /// Returns the program and its arguments.
     fn program(&self) -> Result<(&str, &[String]), CliError> {
         let command = match &self.command[..] {
             [dashes, rest @ ..] if dashes == "--" => rest,
@@ -140,11 +143,11 @@ impl MpirunArgs {
         let Some((program, args)) = command.split_first() else {
             return Err(CliError::new(
                 ExitCodes::Usage,
-                "a program is missing: USER/NAME, or a file",
+                "missing program: expected USER/NAME or a module file",
             ));
         };
         if program.starts_with('-') {
-            let message = format!("{program} is no option of mpirun: see faasm mpirun --help");
+            let message = format!("unknown mpirun option {program}; see faasm mpirun --help");
             return Err(CliError::new(ExitCodes::Usage, message));
         }
         match args {
@@ -154,7 +157,7 @@ impl MpirunArgs {
     }
 }
 
-/// Runs a job; gives its result, for the exit code.
+/// Runs a job and returns its exit code.
 pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> Result<u8, CliError> {
     let (program, given) = args.program()?;
     let hosts = hosts::hosts(&args.hosts, args.hostfile.as_deref())?;
@@ -165,7 +168,7 @@ pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> Result<u8, CliError> {
     let mut folder = Folder::here(given, &args.files)?;
     let comes_back = args.in_place || args.save.is_some();
     let paths = GivenPaths { named: &args.files, is_all: args.folder, comes_back };
-    let packing = Progress::step("collecting the files of the job");
+    let packing = Progress::step("collecting input files");
     let input = bundle::input(&args.variables(), (&paths, &mut folder), stdin.begun)?;
     drop(packing);
     let options = MpiOptions {
@@ -189,7 +192,7 @@ pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> Result<u8, CliError> {
         .in_place
         .then(|| LiveFolder::follow(client.clone(), call.clone(), folder.clone(), stopped.clone()));
     let mut waiting = Some(follow::waiting(&client, &call));
-    // What cannot be printed is no reason to lose files.
+    // Retrieve the files even if printing fails.
     let printed = follow::print(body, |piece| {
         drop(waiting.take());
         out::are_read(piece)
@@ -197,9 +200,10 @@ pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> Result<u8, CliError> {
     drop(waiting);
     match printed {
         Ok(PrintEnd::Broken) => out::note(format_args!(
-            "faasm: the node that launched the job is gone; its record says how it ended"
+            "faasm: lost the connection to the node that launched the job; waiting for the \
+             job's final status"
         )),
-        // A program whose output nobody takes ends, too.
+        // As with SIGPIPE, a closed stdout terminates the job.
         Ok(PrintEnd::Unread) => stopped::cancel(&client, &call),
         Ok(PrintEnd::Whole) | Err(_) => {}
     }
@@ -209,7 +213,8 @@ pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> Result<u8, CliError> {
     }
     live.into_iter().for_each(LiveFolder::end);
     if record.job.as_ref().is_none_or(|job| job.epoch > 0) {
-        // What an earlier try wrote is not among what the job left, though no rank removed it.
+        // The files of an earlier attempt are missing from the output, although no rank removed
+        // them.
         folder.lock().keep_what_came();
     }
     let taken = take(&client, &record, args, &folder.lock());
@@ -218,13 +223,13 @@ pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> Result<u8, CliError> {
         (None, _) if printed == Ok(PrintEnd::Unread) => Ok(0),
         (None, Some(error)) => Err(CliError::answered(&ErrorView { call: Some(call), ..error })),
         (None, None) => {
-            let message = format!("job {call} has not ended: see `faasm status {call}`");
+            let message = format!("job {call} has not completed; see `faasm status {call}`");
             Err(CliError::new(ExitCodes::TimedOut, message))
         }
     };
     let missing = printed.map(|_| ()).and(taken);
     match (result, stopped.code()) {
-        // A job that did well did not if something of it is missing.
+        // A successful job still fails the command if output or files are missing.
         (Ok(0), None) => missing.map(|()| 0),
         (result, code) => {
             if let Err(missing) = missing {
@@ -235,7 +240,7 @@ pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> Result<u8, CliError> {
     }
 }
 
-/// Brings back what the ranks did to their files, however the job ended.
+/// Retrieves the job's output files, whatever its outcome.
 fn take(
     client: &ClusterClient,
     record: &CallView,
@@ -248,18 +253,19 @@ fn take(
     }
     let bring = |from: &Path, to: &Path| left::bring(client, &record.call, (from, to));
     if record.output_bytes == 0 {
-        // Of a job that failed this may also mean that its files are lost: what came of them stays.
+        // If the job failed, its files may have been lost, so keep those already downloaded.
         let left_nothing = args.save.is_none() && record.result.is_some();
         return if left_nothing { home.take(Vec::new(), &bring) } else { Ok(()) };
     }
     let output = client.call_output(&record.call, record.result.is_none()).map_err(|error| {
-        CliError { message: format!("the files that the ranks wrote are lost: {error}"), ..error }
+        CliError { message: format!("failed to retrieve the job's output files: {error}"), ..error }
     })?;
     if let Some(folder) = &args.save {
         let fetch = |name: &str, to: &Path| bring(&home.whole(name), to);
         let count = bundle::save(output, folder, &fetch)?;
         if count > 0 {
-            out::note(format_args!("faasm: {count} files in {}", folder.display()));
+            let files = counted(count, "file");
+            out::note(format_args!("faasm: saved {files} to {}", folder.display()));
         }
         return Ok(());
     }
@@ -322,7 +328,7 @@ mod tests {
             &["-n", "2", "--map-by", "core", "a/b"],
             &["-n", "2", "-x"],
         ] {
-            assert!(parse(line).is_err(), "{line:?} was taken");
+            assert!(parse(line).is_err(), "{line:?} should be rejected");
         }
         for line in
             [&["-n", "2", "--bogus", "a/b"][..], &["-n", "2", "-q", "a/b"], &["-n", "2", "--"]]

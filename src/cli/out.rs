@@ -1,7 +1,7 @@
-//! Writing to stdout and stderr. A reader that has gone away (`| head`) ends the output, without an error.
+//! Writes to stdout and stderr. A closed pipe (`| head`) ends the output without an error.
 //!
-//! Commands print what guests and other users wrote, so all that goes to a terminal passes an
-//! [`EscapeFilter`]. Pipes and files get the bytes unchanged.
+//! Commands print text from guests and other users, so everything written to a terminal passes
+//! through an [`EscapeFilter`]. Pipes and files receive the bytes unchanged.
 
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
@@ -17,7 +17,7 @@ use super::{GlobalArgs, colour, hint, progress};
 static STDOUT_FILTER: LazyLock<Mutex<EscapeFilter>> = LazyLock::new(Mutex::default);
 static STDERR_FILTER: LazyLock<Mutex<EscapeFilter>> = LazyLock::new(Mutex::default);
 
-/// Stdout, for what copies to a writer.
+/// A [`Write`] implementation for stdout that applies the escape filter.
 pub struct FilteredStdout;
 
 impl Write for FilteredStdout {
@@ -35,18 +35,18 @@ pub fn bytes(bytes: &[u8]) -> Result<(), CliError> {
     are_read(bytes).map(drop)
 }
 
-/// Writes bytes; false when nobody reads them any more.
+/// Writes bytes to stdout. Returns `false` if the reader has closed the pipe.
 pub fn are_read(bytes: &[u8]) -> Result<bool, CliError> {
     match FilteredStdout.write_all(bytes) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
-        Err(error) => Err(CliError::local(format!("stdout: {error}"))),
+        Err(error) => Err(CliError::local(format!("failed to write to stdout: {error}"))),
     }
 }
 
-/// Writes a message to stderr, on a line of its own and with hints that can be pasted.
+/// Writes a message to stderr on its own line, and completes the commands that it suggests.
 pub fn note(text: impl Display) {
-    // It may quote names and answers, which must not steer the terminal.
+    // The text may quote names and responses, which must not control the terminal.
     let is_unsafe = |c: char| c.is_control() && c != '\n' && c != '\t';
     let text = hint::pasteable(&text.to_string()).replace(is_unsafe, " ");
     end_text();
@@ -54,19 +54,19 @@ pub fn note(text: impl Display) {
     stderr(format!("{}\n", colour::labelled(&text)).as_bytes());
 }
 
-/// Ends the line that a function left open on the terminal.
+/// Terminates an incomplete line that a function left on the terminal.
 pub fn end_line() {
     if progress::is_mid_line() && io::stderr().is_terminal() {
         stderr(b"\n");
     }
 }
 
-/// Writes bytes to stderr, if there is one: what was done is done.
+/// Writes bytes to stderr and ignores errors, which must not fail a command that has taken effect.
 pub fn stderr(bytes: &[u8]) {
     let _gone = write(io::stderr(), &STDERR_FILTER, bytes);
 }
 
-/// Ends what a guest left open on the terminal: a colour, or the beginning of a sequence.
+/// Resets any colour or incomplete escape sequence that a guest left on the terminal.
 pub fn end_text() {
     let streams: [(&mut dyn Write, _); 2] =
         [(&mut io::stdout(), &STDOUT_FILTER), (&mut io::stderr(), &STDERR_FILTER)];
@@ -93,15 +93,14 @@ fn write(
     progress::make_way(shown.as_bytes(), || write(shown.as_bytes()))
 }
 
-/// Writes a line.
 pub fn line(text: impl Display) -> Result<(), CliError> {
     bytes(format!("{text}\n").as_bytes())
 }
 
-/// Writes a value as JSON.
 pub fn json<T: Serialize>(value: &T) -> Result<(), CliError> {
-    let text = serde_json::to_string_pretty(value)
-        .map_err(|error| CliError::local(format!("the output is no JSON: {error}")))?;
+    let text = serde_json::to_string_pretty(value).map_err(|error| {
+        CliError::local(format!("failed to encode the output as JSON: {error}"))
+    })?;
     line(text)
 }
 

@@ -1,5 +1,5 @@
-//! The program of `faasm mpirun`: a function that is registered, or a module on this machine, which
-//! is registered under its file's name if it is not yet.
+//! Resolves the program of `faasm mpirun`: a registered function, or a local module, which is
+//! uploaded under its file name if necessary.
 
 use std::path::Path;
 use std::str::FromStr;
@@ -10,7 +10,8 @@ use super::upload::request::{UploadRequest, read_module};
 use crate::api::calls::FunctionView;
 use crate::id::{BlobHash, FunctionKey, MAX_NAME_LEN};
 
-/// Refuses what can only be meant as a file and is not one, before any cluster is asked.
+/// Rejects a program that is neither a file nor a valid function name, without contacting a
+/// cluster.
 pub fn check(program: &str) -> Result<(), CliError> {
     match Path::new(program).is_file() || FunctionKey::from_str(program).is_ok() {
         true => Ok(()),
@@ -18,17 +19,21 @@ pub fn check(program: &str) -> Result<(), CliError> {
     }
 }
 
-/// The function that `program` names. A path that exists is a module, all else is USER/NAME.
+/// Returns the function that `program` names. An existing file is a module; anything else must be
+/// `USER/NAME`.
 pub fn function(client: &ClusterClient, program: &str) -> Result<FunctionKey, CliError> {
     let path = Path::new(program);
     if path.is_file() {
         return register(client, path);
     }
     let key = FunctionKey::from_str(program).map_err(|_| missing(program))?;
-    // `build/solver` has the form of both.
+    // `build/solver` could be a path or a function, so report both failures.
     if program.ends_with(".wasm") || path.parent().is_some_and(Path::is_dir) {
         client.function(&key).map_err(|error| CliError {
-            message: format!("{}, and as a function: {error}", missing(program)),
+            message: format!(
+                "{}; looking it up as a function also failed: {error}",
+                missing(program)
+            ),
             ..error
         })?;
     }
@@ -38,14 +43,14 @@ pub fn function(client: &ClusterClient, program: &str) -> Result<FunctionKey, Cl
 fn missing(program: &str) -> CliError {
     let module = format!("{program}.wasm");
     let message = match std::fs::metadata(program) {
-        Ok(about) if about.is_dir() => format!("{program} is a folder, not a module"),
+        Ok(about) if about.is_dir() => format!("{program} is a directory, not a module"),
         Ok(_) => format!("{program} is not a regular file"),
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => format!("{program}: {error}"),
         Err(_) if Path::new(&module).is_file() => {
-            format!("there is no file {program}, but {module}")
+            format!("file {program} not found; did you mean {module}?")
         }
-        Err(_) if program.contains(['/', '.']) => format!("there is no file {program}"),
-        Err(_) => format!("there is no file {program}; a function is written as USER/NAME"),
+        Err(_) if program.contains(['/', '.']) => format!("file {program} not found"),
+        Err(_) => format!("file {program} not found; to run a function, specify it as USER/NAME"),
     };
     CliError::new(ExitCodes::Usage, message)
 }
@@ -64,7 +69,7 @@ fn register(client: &ClusterClient, path: &Path) -> Result<FunctionKey, CliError
     Ok(key)
 }
 
-/// A name made of the file's, without what ends it and what no name may have.
+/// Derives a function name from a file name: removes `.wasm` and replaces invalid characters.
 pub fn name_of(path: &Path) -> String {
     let file = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     let stem = file.strip_suffix(".wasm").unwrap_or(&file).trim_start_matches('.');

@@ -1,5 +1,5 @@
-//! What a command is busy with, once that takes longer than people like to wait. It is drawn on stderr
-//! if that is a terminal, and leaves nothing behind.
+//! Progress indicators for slow operations. They are drawn on stderr if it is a terminal, and are
+//! erased afterwards.
 
 use std::io::{self, Read};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -10,9 +10,10 @@ use std::time::Duration;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use parking_lot::Mutex;
 
-/// Nothing is shown before; also the time between two looks at what is watched.
+use crate::plural::counted;
+
+/// The delay before an indicator appears, and the interval at which its text is refreshed.
 const DELAY: Duration = Duration::from_secs(1);
-/// Between two pictures.
 const FRAME: Duration = Duration::from_millis(100);
 
 const STEP: &str = "{spinner:.cyan} {elapsed:.dim} {wide_msg}";
@@ -21,13 +22,13 @@ const TRANSFER: &str =
     "{spinner:.cyan} {msg} {wide_bar:.cyan} {bytes} of {total_bytes}, {eta} left";
 
 static SCREEN: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
-/// Held while a bar comes or goes, so that none appears after its end.
+/// Held while a bar is added or removed, so that a finished bar never appears.
 static CHANGING: Mutex<()> = Mutex::new(());
-/// Whether the cursor is behind text, which a bar would overwrite.
+/// Whether the cursor follows text on the same line, which a bar would overwrite.
 static MID_LINE: AtomicBool = AtomicBool::new(false);
 static UNDER_WAY: AtomicUsize = AtomicUsize::new(0);
 
-/// Something under way, until the last clone is dropped.
+/// An operation in progress. The indicator is removed when the last clone is dropped.
 #[derive(Debug, Clone)]
 pub struct Progress(Arc<ProgressLine>);
 
@@ -39,18 +40,18 @@ struct ProgressLine {
 }
 
 impl Progress {
-    /// A step of unknown length.
+    /// Starts a spinner for an operation of unknown length.
     pub fn step(text: impl Into<String>) -> Self {
         Self::start(text.into(), STEP, || None)
     }
 
-    /// A step whose text `look` may replace. It is called once a second on another thread, and only
-    /// while the step is shown.
+    /// Starts a spinner whose text `poll` may replace. `poll` is called once a second on another
+    /// thread, and only if indicators are visible.
     pub fn watched(text: String, look: impl Fn() -> Option<String> + Send + 'static) -> Self {
         Self::start(text, STEP, look)
     }
 
-    /// A transfer of `total` bytes; 0 if their number is unknown.
+    /// Starts a bar for a transfer of `total` bytes, which is 0 if unknown.
     pub fn bytes(text: impl Into<String>, total: u64) -> Self {
         let progress = Self::start(text.into(), if total > 0 { TRANSFER } else { STREAM }, || None);
         progress.0.bar.set_length(total);
@@ -67,7 +68,7 @@ impl Progress {
             bar.set_style(style);
         }
         let (alive, ended) = mpsc::sync_channel(0);
-        // People wait for the main thread; the others work beside what it prints.
+        // Only the main thread shows progress; background threads would disturb its output.
         if !SCREEN.is_hidden() && std::thread::current().name() == Some("main") {
             let bar = bar.clone();
             std::thread::spawn(move || show(&bar, &ended, look));
@@ -76,17 +77,15 @@ impl Progress {
         Self(Arc::new(ProgressLine { bar, _alive: alive }))
     }
 
-    /// Replaces the text.
     pub fn say(&self, text: impl AsRef<str>) {
         self.0.bar.set_message(printable(text.as_ref()));
     }
 
-    /// Counts bytes as done.
     pub fn advance(&self, bytes: u64) {
         self.0.bar.inc(bytes);
     }
 
-    /// A reader whose bytes count as done.
+    /// Wraps a reader so that reading advances the bar.
     pub fn reader<R: Read>(&self, from: R) -> CountedReader<R> {
         CountedReader { from, progress: self.clone() }
     }
@@ -118,17 +117,17 @@ fn printable(text: &str) -> String {
     text.replace(char::is_control, " ")
 }
 
-/// Whether nothing is under way that says what the command waits for.
+/// Whether no indicator is active.
 pub fn is_idle() -> bool {
     UNDER_WAY.load(Ordering::Relaxed) == 0
 }
 
-/// Shows no progress from now on.
+/// Hides all indicators from now on.
 pub fn silence() {
     SCREEN.set_draw_target(ProgressDrawTarget::hidden());
 }
 
-/// Takes the bars away while `write` puts `bytes` on the terminal.
+/// Hides the indicators while `write` prints `bytes` to the terminal.
 pub fn make_way<T>(bytes: &[u8], write: impl FnOnce() -> T) -> T {
     if let Some(last) = bytes.last() {
         MID_LINE.store(*last != b'\n', Ordering::Relaxed);
@@ -136,7 +135,7 @@ pub fn make_way<T>(bytes: &[u8], write: impl FnOnce() -> T) -> T {
     if is_idle() { write() } else { SCREEN.suspend(write) }
 }
 
-/// Whether the last line on the terminal lacks its end.
+/// Whether the last line on the terminal lacks a newline.
 pub fn is_mid_line() -> bool {
     MID_LINE.load(Ordering::Relaxed)
 }
@@ -153,27 +152,25 @@ impl<R: Read> Read for CountedReader<R> {
     }
 }
 
-/// A transfer of many files.
+/// The progress of a transfer of several files.
 pub struct FilesProgress {
-    /// Of their bytes.
     pub bytes: Progress,
     done: AtomicU64,
     files: u64,
 }
 
 impl FilesProgress {
-    /// Of so many files with so many bytes in all.
     pub fn of(files: u64, bytes: u64) -> Self {
-        let bytes = Progress::bytes(format!("0 of {files} files"), bytes);
+        let bytes = Progress::bytes(format!("0 of {}", counted(files, "file")), bytes);
         Self { bytes, done: AtomicU64::new(0), files }
     }
 
-    /// Counts files and bytes as done.
+    /// Records transferred files and bytes.
     pub fn more(&self, files: u64, bytes: u64) {
         self.bytes.advance(bytes);
         if files > 0 {
             let done = self.done.fetch_add(files, Ordering::Relaxed) + files;
-            self.bytes.say(format!("{done} of {} files", self.files));
+            self.bytes.say(format!("{done} of {}", counted(self.files, "file")));
         }
     }
 }

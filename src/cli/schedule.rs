@@ -27,11 +27,11 @@ pub struct ScheduleArgs {
 
 #[derive(Debug, Subcommand)]
 enum ScheduleCommand {
-    /// Call a function again and again; a schedule with this name is replaced.
+    /// Create a schedule that calls a function repeatedly, or replace the one with the same name.
     Add(AddArgs),
     /// List schedules.
     Ls(LsArgs),
-    /// Remove a schedule.
+    /// Delete a schedule.
     Rm(RmArgs),
 }
 
@@ -41,29 +41,30 @@ Examples:
   faasm schedule add often @hourly alice/report
   faasm schedule add workdays @daily alice/report --zone Europe/Berlin -- --short")]
 struct AddArgs {
-    /// Its name.
+    /// Name of the schedule.
     #[arg(value_name = "NAME", value_parser = name)]
     name: Name,
-    /// Minute, hour, day of the month, month and weekday, as in a crontab: \"*/5 * * * *\"; or @hourly, @daily, @weekly.
-    /// With six fields the first is the second; a seventh is the year.
+    /// Cron expression (minute, hour, day of month, month, weekday) such as "*/5 * * * *", or
+    /// @hourly, @daily or @weekly. With six fields, the first is the second; a seventh is the year.
     #[arg(value_name = "CRON")]
     cron: String,
-    /// The function, as USER/NAME.
+    /// Function to call.
     #[arg(value_name = "USER/NAME")]
     function: FunctionKey,
-    /// The time zone of these, as in Europe/Berlin.
+    /// Time zone of the cron expression, such as Europe/Berlin.
     #[arg(long, value_name = "ZONE", default_value = "UTC")]
     zone: String,
-    /// The input of each call, as text.
+    /// Input of each call, as text.
     #[arg(long, value_name = "TEXT", conflicts_with = "input_file")]
     input: Option<String>,
-    /// A file with that input; - for stdin.
+    /// Read the input from a file, or from stdin with -.
     #[arg(long, value_name = "FILE")]
     input_file: Option<PathBuf>,
-    /// Longest time each call and all below it may take [default: the function's run time, at least 5m].
+    /// Time limit for each call and its descendants [default: the function's run time limit, at
+    /// least 5m].
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     timeout: Option<Duration>,
-    /// What `main` is given after the function's name.
+    /// Arguments for the function's `main`.
     #[arg(last = true, value_name = "ARGS")]
     args: Vec<String>,
 }
@@ -73,7 +74,7 @@ struct AddArgs {
 Example:
   faasm schedule ls")]
 struct LsArgs {
-    /// Only this user's.
+    /// List only this user's schedules.
     #[arg(value_name = "USER", value_parser = name)]
     user: Option<Name>,
 }
@@ -83,7 +84,7 @@ struct LsArgs {
 Example:
   faasm schedule rm alice/nightly")]
 struct RmArgs {
-    /// The schedule, as USER/NAME.
+    /// Schedule to delete.
     #[arg(value_name = "USER/NAME")]
     schedule: FunctionKey,
 }
@@ -92,7 +93,6 @@ fn name(text: &str) -> Result<Name, String> {
     Name::new(text).map_err(|error| error.to_string())
 }
 
-/// Adds, lists or removes schedules.
 pub fn run(globals: &GlobalArgs, args: ScheduleArgs) -> Result<(), CliError> {
     match args.command {
         ScheduleCommand::Add(args) => add(globals, &args),
@@ -109,10 +109,11 @@ fn add(globals: &GlobalArgs, args: &AddArgs) -> Result<(), CliError> {
     out::report(globals, &added, describe(&added))
 }
 
-/// Confirms a schedule with its next times, in its own zone if this machine knows that.
+/// Formats a new schedule with its next run times, in its time zone if this machine knows it.
 fn describe(added: &ScheduleView) -> String {
     let zone = jiff::tz::TimeZone::get(&added.zone).unwrap_or(jiff::tz::TimeZone::UTC);
-    let mut text = format!("{} calls {}, {}", added.schedule, added.function, due(added));
+    let mut text =
+        format!("Schedule {} calls {}, next {}", added.schedule, added.function, due(added));
     for at in &added.upcoming_ms {
         let at = i64::try_from(*at).ok().and_then(|at| jiff::Timestamp::from_millisecond(at).ok());
         if let Some(at) = at.map(|at| at.to_zoned_datetime(zone.clone())) {
@@ -152,18 +153,18 @@ fn list(globals: &GlobalArgs, args: &LsArgs) -> Result<(), CliError> {
 
 fn remove(globals: &GlobalArgs, args: &RmArgs) -> Result<(), CliError> {
     let deleted = ClusterClient::find(globals)?.delete_schedule(&args.schedule)?;
-    out::report(globals, &deleted, format!("deleted {}", deleted.deleted))
+    out::report(globals, &deleted, format!("Deleted {}", deleted.deleted))
 }
 
 fn due(of: &ScheduleView) -> String {
     format!("in {}", micros((of.next_ms * 1000).saturating_sub(now_us())))
 }
 
-/// A time in the future, as users write it, for the query of a request.
+/// Converts the value of `--at` to an RFC 3339 timestamp.
 pub fn due_at(text: &str) -> Result<String, CliError> {
     let wrong = |why: String| CliError::new(ExitCodes::Usage, format!("--at: {why}"));
     let upper = text.trim().to_ascii_uppercase();
-    // As `date` and git write zones.
+    // Accept time zones as `date` and git print them.
     let text = upper.replace(" UTC", "Z").replace(" +", "+").replace(" -", "-");
     let local = || {
         let civil: jiff::civil::DateTime = text.parse().ok()?;
@@ -171,7 +172,10 @@ pub fn due_at(text: &str) -> Result<String, CliError> {
     };
     let at = text.parse::<jiff::Timestamp>().ok().or_else(local);
     let at = at.ok_or_else(|| {
-        wrong(format!("`{text}` is no time: write it as 2030-01-31T18:00 or 2030-01-31T18:00:00Z"))
+        wrong(format!(
+            "invalid time `{text}`: expected a format such as 2030-01-31T18:00 or \
+             2030-01-31T18:00:00Z"
+        ))
     })?;
     Ok(at.to_string())
 }

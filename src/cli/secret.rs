@@ -1,4 +1,4 @@
-//! Secrets on disk.
+//! Writes secrets to disk.
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -7,7 +7,7 @@ use std::path::Path;
 
 use super::exit::CliError;
 
-/// Writes a secret for its owner only; a crash leaves the old file or the new one.
+/// Atomically writes a secret to a file that only its owner can read.
 pub fn write(path: &Path, secret: &str) -> Result<(), CliError> {
     let failed = |error: std::io::Error| CliError::file(path, &error);
     let fresh = path.with_extension("new");

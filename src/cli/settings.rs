@@ -12,7 +12,7 @@ use crate::config::reference::{self, SettingReference};
 Example:
   faasm settings > options.toml")]
 pub struct SettingsArgs {
-    /// Print the table of the documentation.
+    /// Print a Markdown table for the documentation.
     #[arg(long, hide = true)]
     markdown: bool,
 }

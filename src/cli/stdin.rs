@@ -1,4 +1,5 @@
-//! The stdin of a job: what is there when it begins goes with it, the rest when it comes.
+//! Forwards stdin to rank 0 of a job. Data that is available at the start goes into the job's
+//! input; the rest is streamed.
 
 use std::io::{self, IsTerminal};
 use std::path::Path;
@@ -12,31 +13,29 @@ use super::{input, out};
 use crate::blobs::MAX_BLOB;
 use crate::wire::calls::INLINE_MAX;
 
-/// How long a stdin may take to come to its end before the job begins without the rest.
+/// How long to wait for the end of stdin before starting the job.
 const BEGINNING: Duration = Duration::from_millis(100);
-/// Between two tries when rank 0 has not read what it was sent.
+/// Delay before sending again when rank 0 has not consumed its input.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Pieces that are read before they are sent.
 const AHEAD: usize = 4;
 
-/// What rank 0 reads as stdin.
 pub struct JobInput {
-    /// What goes with the job.
+    /// The data that is sent with the job's input.
     pub begun: Vec<u8>,
-    /// What comes while it runs, if it was not all.
+    /// The remainder, unless stdin has already ended.
     pub rest: Option<LaterInput>,
 }
 
-/// What comes later, piece by piece; the last one is empty.
+/// Chunks of stdin that arrive after the job has started. The last one is empty.
 pub struct LaterInput(Receiver<io::Result<Vec<u8>>>);
 
 impl JobInput {
-    /// A file, `-` for all of this process's stdin, or that stdin as it comes.
+    /// Reads `file` completely, where `-` means stdin. Without a file, streams stdin.
     pub fn of(file: Option<&Path>) -> Result<Self, CliError> {
         let all = |begun| Self { begun, rest: None };
         match file {
             Some(_) => input::named(None, file).map(all),
-            // Who reads a terminal from the background is stopped.
+            // A background process that reads from its terminal is stopped by SIGTTIN.
             None if io::stdin().is_terminal() && !in_foreground() => Ok(all(Vec::new())),
             None => Self::coming(input::read_ahead(io::stdin(), INLINE_MAX, AHEAD)),
         }
@@ -59,14 +58,14 @@ impl JobInput {
 }
 
 impl LaterInput {
-    /// Sends it to a job, as it comes, until either ends.
+    /// Forwards the chunks on a background thread, until stdin ends or the job completes.
     pub fn follow(self, client: Arc<ClusterClient>, call: String) {
         std::thread::spawn(move || {
             if let Err(error) = self.send(&client, &call)
                 && !has_ended(&client, &call)
             {
                 out::note(format_args!(
-                    "faasm: error: what comes on stdin does not reach the job: {error}"
+                    "faasm: error: failed to forward stdin to the job: {error}"
                 ));
             }
         });
@@ -97,10 +96,10 @@ fn has_ended(client: &ClusterClient, call: &str) -> bool {
     record.is_ok_and(|record| record.result.is_some() || record.error.is_some())
 }
 
-/// Whether this process may read from its terminal: its group is the terminal's.
+/// Whether this process is in the foreground process group of its terminal.
 fn in_foreground() -> bool {
     let about = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // Behind the name, which may have spaces: state, parent, group, session, terminal, its group.
+    // The name may contain spaces. It is followed by state, ppid, pgrp, session, tty_nr and tpgid.
     let fields = about.rsplit_once(") ").map_or("", |(_, fields)| fields);
     let fields: Vec<_> = fields.split(' ').collect();
     fields.get(2).is_some_and(|group| fields.get(5) == Some(group))

@@ -1,4 +1,5 @@
-//! Signals that ask `faasm mpirun` to end: its job ends first, so that what the ranks wrote comes back.
+//! Handles termination signals in `faasm mpirun`. The job is cancelled first, so that its output
+//! files can still be retrieved.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -9,24 +10,24 @@ use super::client::ClusterClient;
 use super::exit::CliError;
 use super::out;
 
-/// What a shell adds to the number of the signal that ended a process.
+/// Shells report termination by a signal as this value plus the signal number.
 const BY_SIGNAL: i32 = 128;
 
-/// Which signal was heard; 0 for none.
+/// The number of the first signal received, or 0.
 #[derive(Clone)]
 pub struct Stopped(Arc<AtomicI32>);
 
 impl Stopped {
-    /// Hears them from now on, in a thread that ends with the process, and cancels this call at the first.
-    /// The second one ends this process at once.
+    /// Handles SIGINT, SIGTERM and SIGHUP on a background thread. The first signal cancels `call`,
+    /// and the second exits the process immediately.
     pub fn watch(client: Arc<ClusterClient>, call: String) -> Result<Self, CliError> {
-        let failed = |error| CliError::local(format!("signals cannot be heard: {error}"));
+        let failed = |error| CliError::local(format!("failed to install signal handlers: {error}"));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(failed)?;
         let ignored = ignored();
         let hear = |kind: SignalKind| match ignored >> (kind.as_raw_value() - 1) & 1 {
             0 => signal(kind).map(Some),
-            // As under nohup: it stays so.
+            // An ignored signal stays ignored, as `nohup` requires.
             _ => Ok(None),
         };
         let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
@@ -48,17 +49,17 @@ impl Stopped {
         Ok(Self(stopped))
     }
 
-    /// The exit code of a process that such a signal ended, if one came.
+    /// Returns the exit code for the signal, if one was received.
     pub fn code(&self) -> Option<u8> {
         let number = self.0.load(Ordering::Acquire);
         (number != 0).then(|| u8::try_from(BY_SIGNAL + number).unwrap_or(u8::MAX))
     }
 }
 
-/// Ends a call.
+/// Cancels a job and reports a failure on stderr.
 pub fn cancel(client: &ClusterClient, call: &str) {
     if let Err(error) = client.cancel_call(call) {
-        out::note(format_args!("faasm: error: the job cannot be cancelled: {error}"));
+        out::note(format_args!("faasm: error: failed to cancel the job: {error}"));
     }
 }
 
@@ -76,7 +77,7 @@ async fn next(signals: &mut (Option<Signal>, Option<Signal>, Option<Signal>)) ->
     }
 }
 
-/// The signals that whoever started this process had it ignore, as bits.
+/// Returns the mask of the signals that the parent process set to be ignored.
 fn ignored() -> u64 {
     let about = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = about.lines().find_map(|line| line.strip_prefix("SigIgn:"));

@@ -1,4 +1,4 @@
-//! Tables for people, and how numbers look in them.
+//! Formats text tables, durations and sizes.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use console::{Style, measure_text_width};
 
 use super::colour;
 
-/// Rows under headings, each column as wide as its widest cell.
+/// A table in which each column is as wide as its widest cell.
 #[derive(Debug, Clone, Default)]
 pub struct TextTable {
     rows: Vec<Vec<String>>,
@@ -14,7 +14,6 @@ pub struct TextTable {
 }
 
 impl TextTable {
-    /// A table with these headings.
     pub fn new(headings: &[&str]) -> Self {
         Self {
             rows: vec![headings.iter().map(|&heading| heading.to_owned()).collect()],
@@ -22,18 +21,17 @@ impl TextTable {
         }
     }
 
-    /// A table without headings: names and values.
+    /// Creates a table of names and values, without headings.
     pub fn bare() -> Self {
         Self::default()
     }
 
-    /// Adds a row of as many cells as there are.
+    /// Adds a row whose length is not known at compile time.
     pub fn cells(&mut self, cells: Vec<String>) {
-        // A control character of a node's answer must not reach the terminal.
+        // Control characters in a node's response must not reach the terminal.
         self.rows.push(cells.iter().map(|cell| cell.replace(char::is_control, " ")).collect());
     }
 
-    /// Adds a row.
     pub fn row<const N: usize>(&mut self, cells: [String; N]) {
         self.cells(cells.into());
     }
@@ -70,7 +68,7 @@ impl fmt::Display for TextTable {
     }
 }
 
-/// Microseconds in the unit that reads best.
+/// Formats microseconds in a suitable unit.
 pub fn micros(us: u64) -> String {
     match us {
         0..1_000 => format!("{us}µs"),
@@ -81,7 +79,7 @@ pub fn micros(us: u64) -> String {
     }
 }
 
-/// Bytes in the unit that reads best.
+/// Formats a number of bytes in a suitable unit.
 pub fn size(bytes: u64) -> String {
     match bytes {
         0..1024 => format!("{bytes}B"),
@@ -91,12 +89,10 @@ pub fn size(bytes: u64) -> String {
     }
 }
 
-/// What is there, or a dash.
 pub fn or_dash(cell: Option<impl fmt::Display>) -> String {
     cell.map_or_else(|| "-".to_owned(), |cell| cell.to_string())
 }
 
-/// `yes` or `no`.
 pub fn yes_no(value: bool) -> String {
     if value { "yes" } else { "no" }.to_owned()
 }

@@ -1,21 +1,22 @@
-//! Whom the client trusts: the authority of one cluster, and no other.
+//! The client's TLS configuration, which trusts only the CA of one cluster.
 
 use std::sync::Arc;
 
 use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig, parse_pem};
 
-/// What a connection over TLS is checked against.
+/// How a node's certificate is verified.
 #[derive(Debug, Clone, Copy)]
 pub enum TlsTrust<'a> {
-    /// These certificates, in PEM.
+    /// Trust these CA certificates, in PEM format.
     Authority(&'a str),
-    /// No certificate will do: a cluster's authority is known to nobody else.
+    /// Reject every certificate, because no public CA signs for a cluster.
     Nobody,
-    /// Any will do: only to learn which authority there is, which is then checked otherwise.
+    /// Accept every certificate. Only for fetching the CA certificate, which the caller then
+    /// verifies.
     Anybody,
 }
 
-/// The TLS part of an agent's configuration. An error says what is wrong with the certificates.
+/// Builds the TLS configuration. Fails if the CA certificates are invalid.
 pub fn config(trust: TlsTrust<'_>) -> Result<TlsConfig, String> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = TlsConfig::builder().unversioned_rustls_crypto_provider(provider);
@@ -32,11 +33,11 @@ fn certificates(pem: &str) -> Result<Vec<Certificate<'static>>, String> {
     for item in parse_pem(pem.as_bytes()) {
         match item.map_err(|error| error.to_string())? {
             PemItem::Certificate(certificate) => certificates.push(certificate),
-            _ => return Err("this is no authority's certificate, but a key".to_owned()),
+            _ => return Err("expected a CA certificate, but found a key".to_owned()),
         }
     }
     if certificates.is_empty() {
-        return Err("there is no certificate in it".to_owned());
+        return Err("no certificate found".to_owned());
     }
     Ok(certificates)
 }

@@ -1,4 +1,4 @@
-//! Tokens as people paste and save them.
+//! Extracts a token from pasted text or a file.
 
 use std::path::Path;
 
@@ -6,10 +6,10 @@ use super::exit::{CliError, ExitCodes};
 use crate::config::text;
 use crate::wire::token::PREFIX;
 
-/// Largest file with a token, in bytes.
+/// Maximum size of a token file in bytes.
 const MAX_FILE: u64 = 64 << 10;
 
-/// The token that `given` is, or that is in the file which it names. An error never repeats a token.
+/// Resolves an argument that is a token or the path of a token file. Errors never quote a token.
 pub fn resolve(given: &str) -> Result<String, CliError> {
     let path = Path::new(given);
     let is_path = ["/", "./", "../"].iter().any(|start| given.starts_with(start));
@@ -19,13 +19,12 @@ pub fn resolve(given: &str) -> Result<String, CliError> {
     find(given).map_err(|why| CliError::new(ExitCodes::Usage, format!("invalid token: {why}")))
 }
 
-/// The token in a file.
 pub fn read(path: &Path) -> Result<String, CliError> {
     let text = text::read(path, MAX_FILE).map_err(|error| CliError::file(path, &error))?;
     find(&text).map_err(|why| CliError::local(format!("{}: {why}", path.display())))
 }
 
-/// Finds a token among quotes, comments, `Bearer` and `FAASM_TOKEN=`.
+/// Finds a token, ignoring quotes, comments, `Bearer` and `FAASM_TOKEN=`.
 fn find(text: &str) -> Result<String, &'static str> {
     let text = text.lines().map(text::uncommented).collect::<Vec<_>>().join(" ");
     let lower = text.to_ascii_lowercase();
@@ -34,15 +33,15 @@ fn find(text: &str) -> Result<String, &'static str> {
     tokens.dedup();
     match (&tokens[..], text.trim()) {
         ([token], _) => Ok((*token).to_owned()),
-        ([_, _, ..], _) => Err("there is more than one token in it"),
-        (_, "") => Err("it is empty"),
-        // A cluster file may have the hash of any word.
+        ([_, _, ..], _) => Err("found more than one token"),
+        (_, "") => Err("the token is empty"),
+        // A cluster file may contain the hash of an arbitrary word.
         (_, own) if own.bytes().all(|byte| byte.is_ascii_graphic()) => Ok(own.to_owned()),
-        _ => Err("expected one word that begins with faasm_"),
+        _ => Err("expected a single word that starts with faasm_"),
     }
 }
 
-/// Whether a word has the form of the tokens that a cluster draws, for users or for nodes that join.
+/// Whether a word has the format of a generated user token or join token.
 fn is_drawn(word: &str) -> bool {
     let Some(rest) = word.strip_prefix(PREFIX) else { return false };
     let digits = rest.strip_prefix("join_").unwrap_or(rest);

@@ -8,11 +8,11 @@ use super::client::IncomingReply;
 use super::exit::{CliError, ExitCodes};
 use super::progress::Progress;
 
-/// Writes an answer's body to a file, or to standard output. What was in the file stays until all of
-/// the new is there.
+/// Writes a response body to a file, or to stdout. An existing file is replaced only once the whole
+/// body has arrived.
 pub fn save(coming: IncomingReply, to: Option<&Path>) -> Result<(), CliError> {
     let told = |error: io::Error| {
-        let message = format!("the answer broke off: {error}; try again");
+        let message = format!("the download was interrupted: {error}; try again");
         CliError::new(ExitCodes::Unreachable, message)
     };
     let length = coming.body().content_length().unwrap_or(0);
@@ -21,18 +21,20 @@ pub fn save(coming: IncomingReply, to: Option<&Path>) -> Result<(), CliError> {
         return match copy(&mut body, &mut super::out::FilteredStdout) {
             CopiedBytes::Done => Ok(()),
             CopiedBytes::Reading(error) => Err(told(error)),
-            // Nobody reads on.
+            // The reader closed the pipe.
             CopiedBytes::Writing(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-            CopiedBytes::Writing(error) => Err(CliError::local(format!("stdout: {error}"))),
+            CopiedBytes::Writing(error) => {
+                Err(CliError::local(format!("failed to write to stdout: {error}")))
+            }
         };
     };
     let mut body = Progress::bytes(format!("receiving {}", path.display()), length).reader(body);
-    // A link stays one.
+    // Replace the target of a link, not the link itself.
     let path = &path.canonicalize().unwrap_or_else(|_| path.to_owned());
     let failed = |error| CliError::file(path, &error);
     let there = path.metadata().ok();
     if there.as_ref().is_some_and(|there| !there.is_file()) {
-        // A device or a pipe is written as it is.
+        // Write directly to a device or a pipe.
         let mut file = File::options().write(true).open(path).map_err(failed)?;
         return match copy(&mut body, &mut file) {
             CopiedBytes::Done => Ok(()),
@@ -53,11 +55,11 @@ pub fn save(coming: IncomingReply, to: Option<&Path>) -> Result<(), CliError> {
     std::fs::rename(&beside.0, path).map_err(failed)
 }
 
-/// A new file beside another one, which takes its place when it is whole; else it is removed.
+/// The path of a temporary file next to a destination. The file is removed on drop, unless it has
+/// been renamed.
 pub struct SiblingFile(pub PathBuf);
 
 impl SiblingFile {
-    /// Beside this file.
     pub fn of(path: &Path) -> Self {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         // The name may already be as long as the file system allows.
@@ -68,7 +70,7 @@ impl SiblingFile {
 
 impl Drop for SiblingFile {
     fn drop(&mut self) {
-        // It is not there any more when all went well.
+        // After a successful rename, the file no longer exists.
         let _ = std::fs::remove_file(&self.0);
     }
 }
@@ -88,7 +90,7 @@ fn copy(from: &mut dyn Read, to: &mut dyn Write) -> CopiedBytes {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
             Err(error) => return CopiedBytes::Reading(error),
         };
-        if let Err(error) = to.write_all(buffer.get(..got).unwrap_or_default()) {
+        if let Err(error) = to.write_all(&buffer[..got]) {
             return CopiedBytes::Writing(error);
         }
     }
@@ -120,7 +122,11 @@ mod tests {
         assert_eq!(std::fs::read(&path).unwrap(), b"my only copy");
         save(coming(io::Cursor::new("new")), Some(&link)).unwrap();
         assert_eq!((std::fs::read(&path).unwrap(), link.is_symlink()), (b"new".to_vec(), true));
-        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 2, "something is left");
+        assert_eq!(
+            std::fs::read_dir(dir.path()).unwrap().count(),
+            2,
+            "no temporary file should remain"
+        );
         save(coming(io::Cursor::new("nowhere")), Some(Path::new("/dev/null"))).unwrap();
         assert!(!Path::new("/dev/null").is_file());
     }

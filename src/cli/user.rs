@@ -24,8 +24,8 @@ Examples:
   faasm user ls
   faasm user rm alice
 
-Before the first user is added, a cluster on loopback takes every request for the admin's; from then
-on every request needs a token. All but `whoami` is for admins.")]
+Until the first user is added, a cluster on loopback treats every request as the admin's. After
+that, every request needs a token. All subcommands except `whoami` require the admin role.")]
 pub struct UserArgs {
     #[command(subcommand)]
     command: UserCliCommand,
@@ -33,82 +33,83 @@ pub struct UserArgs {
 
 #[derive(Debug, Subcommand)]
 enum UserCliCommand {
-    /// Make a user; prints its first token, once.
+    /// Create a user and print its first token, which is shown only once.
     #[command(after_help = "\
 Example:
   faasm user add alice --functions 20 --bytes 100MiB --running 100 --requests 50")]
     Add(PutArgs),
-    /// Change a user's role or limits; what is not given stays.
+    /// Change a user's role or limits; omitted options keep their values.
     #[command(after_help = "\
 Example:
   faasm user set alice --running 200 --requests 0")]
     Set(PutArgs),
-    /// Remove a user with its tokens and functions; its calls are cancelled.
+    /// Remove a user with its tokens and functions, and cancel its calls.
     #[command(after_help = "\
 Example:
   faasm user rm alice")]
     Rm {
-        /// The user.
+        /// Name of the user.
         #[arg(value_parser = Name::new)]
         name: Name,
     },
-    /// Make another token, or revoke some; a revoked one is refused at once everywhere.
+    /// Create or revoke tokens; a revocation takes effect on all nodes immediately.
     #[command(after_help = "\
 Examples:
   faasm user token alice --label laptop --expires 30d
   faasm user token alice --revoke 0123456789ab")]
     Token(TokenArgs),
-    /// List the users with their limits and tokens.
+    /// List users with their limits and tokens.
     #[command(after_help = "\
 Example:
   faasm user ls")]
     Ls,
-    /// Show whose the token is that this command line uses.
+    /// Show the user that the current token belongs to.
     #[command(after_help = "\
 Example:
   faasm user whoami")]
     Whoami,
 }
 
-/// A user and its limits; 0 means none.
+/// A user and its limits; 0 means unlimited.
 #[derive(Debug, Args)]
 struct PutArgs {
-    /// The user.
+    /// Name of the user.
     #[arg(value_parser = Name::new)]
     name: Name,
-    /// What it may do: `user` (its own functions and calls) or `admin` (everything).
+    /// Role: `user` (access to its own functions and calls) or `admin` (full access).
     #[arg(long, value_name = "ROLE")]
     role: Option<UserRole>,
-    /// Most functions.
+    /// Maximum number of functions; 0 means unlimited.
     #[arg(long, value_name = "N")]
     functions: Option<u32>,
-    /// Most bytes of modules, as in 100MiB.
+    /// Maximum total size of modules, such as 100MiB; 0 means unlimited.
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     bytes: Option<u64>,
-    /// Most calls alive at once, on each node.
+    /// Maximum number of concurrent calls per node; 0 means unlimited.
     #[arg(long, value_name = "N")]
     running: Option<u32>,
-    /// Most requests a second, at each node.
+    /// Maximum number of requests per second per node; 0 means unlimited.
     #[arg(long, value_name = "N")]
     requests: Option<u32>,
-    /// What its functions may name when they are uploaded with --net, as HOST:PORT. Any number; they replace
-    /// those that it has. `none` for nothing, `default` for what the cluster's settings say.
+    /// Destination (HOST:PORT) that the user's functions may request with `upload --net`. Can be
+    /// repeated, and replaces the current rules. Use `none` to allow nothing, or `default` for the
+    /// cluster's settings.
     #[arg(long = "net", value_name = "RULE")]
     network: Vec<String>,
 }
 
 #[derive(Debug, Args)]
 struct TokenArgs {
-    /// The user.
+    /// Name of the user.
     #[arg(value_parser = Name::new)]
     name: Name,
-    /// What to call the token.
+    /// Label for the new token.
     #[arg(long, value_name = "TEXT")]
     label: Option<String>,
-    /// After which time it is void, as in 12h or 30d; never, if not given.
+    /// Lifetime of the new token, such as 12h or 30d [default: unlimited].
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     expires: Option<Duration>,
-    /// Revoke this token, by its id in `faasm user ls`.
+    /// Revoke the token with this id, as listed by `faasm user ls`.
     #[arg(long, value_name = "ID", conflicts_with_all = ["label", "expires", "all"])]
     revoke: Option<String>,
     /// Revoke all tokens of the user.
@@ -116,7 +117,6 @@ struct TokenArgs {
     all: bool,
 }
 
-/// Runs `faasm user`.
 pub fn run(globals: &GlobalArgs, args: UserArgs) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
     match args.command {
@@ -125,7 +125,7 @@ pub fn run(globals: &GlobalArgs, args: UserArgs) -> Result<(), CliError> {
             let user = client.update_user(&args.name, &limits(&args))?;
             out::report(globals, &user, table(std::slice::from_ref(&user)))
         }
-        UserCliCommand::Rm { name } => deleted(globals, client.remove_user(&name)?, "removed user"),
+        UserCliCommand::Rm { name } => deleted(globals, client.remove_user(&name)?, "Removed user"),
         UserCliCommand::Token(args) => token(globals, &client, &args),
         UserCliCommand::Ls => {
             let users = client.users()?;
@@ -140,10 +140,10 @@ pub fn run(globals: &GlobalArgs, args: UserArgs) -> Result<(), CliError> {
 
 fn token(globals: &GlobalArgs, client: &ClusterClient, args: &TokenArgs) -> Result<(), CliError> {
     if let Some(id) = &args.revoke {
-        return deleted(globals, client.revoke_token(&args.name, id)?, "revoked token");
+        return deleted(globals, client.revoke_token(&args.name, id)?, "Revoked token");
     }
     if args.all {
-        return deleted(globals, client.revoke_all_tokens(&args.name)?, "revoked");
+        return deleted(globals, client.revoke_all_tokens(&args.name)?, "Revoked");
     }
     let label = args.label.as_deref().unwrap_or_default();
     made(globals, client.create_token(&args.name, label, args.expires)?)
@@ -153,14 +153,14 @@ fn deleted(globals: &GlobalArgs, view: DeletedView, done: &str) -> Result<(), Cl
     out::report(globals, &view, format!("{done}: {}", view.deleted))
 }
 
-/// Shows a new token: alone on stdout, so that a script can take it; the rest on stderr.
+/// Prints a new token. Only the token goes to stdout, so that scripts can capture it.
 fn made(globals: &GlobalArgs, made: NewTokenView) -> Result<(), CliError> {
     if globals.json {
         return out::json(&made);
     }
     out::note(format_args!(
-        "The token of {} (id {}). It is shown this once: keep it, and use it with --token or \
-         FAASM_TOKEN.",
+        "Created a token for {} (id {}). Save it now, because it is shown only once. Use it \
+         with --token or FAASM_TOKEN.",
         made.user, made.about.id
     ));
     out::line(made.token)
@@ -213,7 +213,7 @@ fn listing(users: &[UserView]) -> String {
 
 fn whoami(me: &WhoamiView) -> String {
     let by = match &me.token {
-        Some(id) => format!("by token {id}"),
+        Some(id) => format!("authenticated by token {id}"),
         None => "without a token: the cluster has no users yet".to_owned(),
     };
     let [functions, bytes, running, requests] = quotas(&me.quotas);
@@ -224,7 +224,7 @@ fn whoami(me: &WhoamiView) -> String {
     )
 }
 
-/// When a token ends, from now.
+/// Formats the time until a token expires.
 fn ends(expires_ms: u64, now_ms: u64) -> String {
     match expires_ms.checked_sub(now_ms) {
         _ if expires_ms == 0 => "never".to_owned(),

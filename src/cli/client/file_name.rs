@@ -1,4 +1,4 @@
-//! Names of files in a cluster, as the command line takes them: `USER/PATH`.
+//! Paths of files in a cluster, written as `USER/PATH` on the command line.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,12 +6,11 @@ use std::str::FromStr;
 use crate::api::query::encode;
 use crate::id::Name;
 
-/// A file of a user, or with an empty path the folder that has all of them.
+/// A user's file or directory. An empty path is the user's root directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileName {
-    /// Whose.
     pub user: Name,
-    /// Its path, without a slash at its beginning.
+    /// The path without a leading slash.
     pub path: String,
 }
 
@@ -20,8 +19,7 @@ impl FromStr for FileName {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (_, path) = text.split_once('/').unwrap_or((text, ""));
-        let user =
-            Name::of_owner(text).map_err(|error| format!("{error}; write it as USER/PATH"))?;
+        let user = Name::of_owner(text).map_err(|error| format!("{error}; expected USER/PATH"))?;
         Ok(Self { user, path: path.trim_start_matches('/').to_owned() })
     }
 }
@@ -33,7 +31,6 @@ impl fmt::Display for FileName {
 }
 
 impl FileName {
-    /// The path of its requests.
     pub(super) fn url(&self) -> String {
         match self.path.is_empty() {
             true => format!("/v1/files/{}", self.user),
@@ -41,24 +38,23 @@ impl FileName {
         }
     }
 
-    /// The last part of its path; of the first folder the user's name.
+    /// Returns the last path component, or the user name for the root directory.
     pub fn name(&self) -> &str {
         let name = self.path.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
         if name.is_empty() { self.user.as_str() } else { name }
     }
 
-    /// Whether it can only be that of a folder.
+    /// Whether the path can only refer to a directory.
     pub fn is_folder(&self) -> bool {
         self.path.is_empty() || self.path.ends_with('/')
     }
 
-    /// The same with a slash at its end.
+    /// Returns the path with a trailing slash.
     pub fn as_folder(&self) -> Self {
         let slash = if self.is_folder() { "" } else { "/" };
         Self { user: self.user.clone(), path: format!("{}{slash}", self.path) }
     }
 
-    /// Something in this folder.
     pub fn below(&self, path: &str) -> Self {
         let Self { user, path: above } = self.as_folder();
         Self { user, path: format!("{above}{path}") }

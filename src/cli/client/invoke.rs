@@ -146,6 +146,8 @@ fn invocation<'a>(function: &FunctionKey) -> ClientRequest<'a> {
 }
 
 fn missing(name: &str) -> CliError {
-    let message = format!("the answer has no header {name}: is this a faasm node?");
+    let message = format!(
+        "the response has no {name} header; check that the address belongs to a faasm node"
+    );
     CliError::new(ExitCodes::Unreachable, message)
 }

@@ -1,8 +1,8 @@
-//! The typed HTTP client of the command line. No other part of it knows a path or a query string.
+//! The typed HTTP client of the command line. No other module contains a path or a query string.
 //!
-//! This file finds the cluster. `request` builds requests, `transport` and `streaming` send them and
-//! fail over between nodes, and `whose` checks that a node belongs to the expected cluster. The other
-//! files add the routes of one resource each to [`ClusterClient`].
+//! This file locates the cluster. `request` builds requests, `transport` and `streaming` send them
+//! and fail over between nodes, and `identity` checks that a node belongs to the expected cluster.
+//! Each other file adds the routes of one resource to [`ClusterClient`].
 
 mod calls;
 mod file_name;
@@ -50,24 +50,27 @@ use super::{GlobalArgs, named, token};
 use crate::config::ClusterConfig;
 use crate::id::ClusterId;
 
-/// The nodes of one cluster.
+/// A client for the nodes of one cluster.
 #[derive(Clone)]
 pub struct ClusterClient {
     agent: Agent,
+    /// The base URL of each node.
     bases: Vec<String>,
+    /// The remedy that is appended to the error when no node responds.
     hint: String,
     token: Option<String>,
     ca: Option<PathBuf>,
-    /// Which cluster it is, where that is known.
+    /// The id of the expected cluster, if known.
     cluster: Option<ClusterId>,
-    /// Those that were found to be of that cluster.
+    /// The base URLs that were verified to belong to that cluster.
     own: Arc<Mutex<Vec<String>>>,
-    /// The first of them that answers.
+    /// The index of the first node that responded.
     first: OnceLock<usize>,
 }
 
 impl ClusterClient {
-    /// Finds the cluster that the command line, the environment, `faasm use` or the default names.
+    /// Creates a client for the cluster selected by the options, the environment, `faasm use` or
+    /// the default.
     pub fn find(globals: &GlobalArgs) -> CliResult<Self> {
         let globals = named::resolve(globals)?;
         let token = globals.token.as_deref().map(token::resolve).transpose()?;
@@ -78,19 +81,19 @@ impl ClusterClient {
         }
     }
 
-    /// A client of one node.
+    /// Creates a client for a single node.
     pub fn of_url(url: &str, credentials: ClientCredentials) -> CliResult<Self> {
         let base = check_url(url)?;
         let hint = match base.starts_with("https://") && credentials.ca.is_none() {
-            true => "name the certificate of the cluster's authority with --ca FILE",
-            false => "is it the HTTP address of a node that runs?",
+            true => "specify the cluster's CA certificate with --ca FILE",
+            false => "check that this is the HTTP address of a running node",
         };
         Self::new(vec![base], hint.to_owned(), credentials)
     }
 
-    /// A client of one node over TLS that shows no token.
+    /// Creates a client for a single node that uses TLS and sends no token.
     pub fn over_tls(base: &str, trust: TlsTrust<'_>) -> CliResult<Self> {
-        let hint = "is it the HTTP address of a node that runs?".to_owned();
+        let hint = "check that this is the HTTP address of a running node".to_owned();
         let agent = agent(tls::config(trust).map_err(CliError::local)?);
         Ok(Self::with(agent, vec![base.to_owned()], hint))
     }
@@ -108,7 +111,7 @@ impl ClusterClient {
         Self { agent, bases, hint, token: None, ca: None, cluster: None, own, first }
     }
 
-    /// The same, for this cluster alone if there is one.
+    /// Restricts the client to the nodes of `cluster`, if given.
     pub fn only_of(self, cluster: Option<ClusterId>) -> Self {
         Self { cluster: cluster.or(self.cluster), ..self }
     }
@@ -118,13 +121,13 @@ impl ClusterClient {
         let file = layout.config();
         if !file.exists() {
             let message = format!(
-                "there is no cluster in {}: start one with `faasm cluster up --data-dir {}`, or \
-                 name another with --cluster URL",
+                "no cluster found in {}; start one with `faasm cluster up --data-dir {}`, or \
+                 specify another with --cluster URL",
                 dir.display(),
                 quote(dir)
             );
             let message = LoneNode::find(&layout)?.map_or(message, |node| {
-                format!("{}; other commands reach it with --cluster URL", node.describe())
+                format!("{}; use --cluster URL to connect to it", node.describe())
             });
             return Err(CliError::new(ExitCodes::Unreachable, message));
         }
@@ -140,17 +143,22 @@ impl ClusterClient {
                  starts the nodes that are down",
                 quote(dir)
             ),
-            false => "do the nodes run, and does this machine reach their addresses?".to_owned(),
+            false => "check that the nodes are running and reachable from this machine".to_owned(),
         };
         let client = Self::new(bases, hint, credentials.or_local(&layout)?)?;
         Ok(client.only_of(config.cluster_id()))
     }
 }
 
-/// The directory of the local cluster.
+/// Returns the data directory of the local cluster.
 pub fn data_dir(globals: &GlobalArgs) -> CliResult<PathBuf> {
     let from = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
     layout::data_dir(globals.data_dir.clone(), from("FAASM_DATA_DIR"), from("HOME")).ok_or_else(
-        || CliError::new(ExitCodes::Usage, "HOME is not set: name the directory with --data-dir D"),
+        || {
+            CliError::new(
+                ExitCodes::Usage,
+                "HOME is not set; specify the data directory with --data-dir",
+            )
+        },
     )
 }

@@ -88,7 +88,7 @@ fn value(
         .header("if-none-match", conditions.if_none_match.map(quoted))
 }
 
-/// The header for a range; none for the whole.
+/// Returns the `Range` header, or `None` for the whole value.
 fn range(offset: Option<u64>, len: Option<u64>) -> Option<String> {
     match (offset, len) {
         (None, None) => None,

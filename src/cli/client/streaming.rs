@@ -14,28 +14,27 @@ use super::transport::{IncomingReply, LARGE_BODY, error_of, header, not_sent, si
 use crate::cli::exit::{CliError, CliResult, ExitCodes};
 use crate::cli::progress::Progress;
 
-/// Longest time until an answer begins, behind the request's last byte: the node's own bounds.
+/// Timeout from the last byte of the request to the start of the response. It covers the node's own
+/// timeouts.
 const ANSWER: Duration = Duration::from_secs(90);
-/// Longest time for a body either way; the nodes end what is slower than they allow long before.
+/// Timeout for sending or receiving a body. Nodes abort slow transfers much earlier.
 const TRANSFER: Duration = Duration::from_secs(24 * 3600);
-/// Most of an error's body that is read.
+/// Maximum number of bytes read from an error response.
 const MAX_ERROR: u64 = 1 << 16;
 
-/// Where a body comes from.
+/// The source of a request body.
 #[derive(Debug, Clone)]
 pub enum BodySource {
-    /// There is none.
     Nothing,
-    /// A file.
     File(PathBuf),
-    /// A file whose bytes count to a larger transfer.
+    /// A file that advances the progress bar of a larger transfer.
     Shown(PathBuf, Progress),
-    /// Standard input, which is read once.
+    /// Standard input, which can be read only once.
     Stdin,
 }
 
 impl BodySource {
-    /// A file by its name; `-` is standard input.
+    /// `-` means standard input.
     pub fn named(path: &Path) -> Self {
         match path.as_os_str() == "-" {
             true => Self::Stdin,
@@ -54,8 +53,8 @@ impl ClusterClient {
         self.transfer(ask, source)?.body_mut().read_json().map_err(unreadable)
     }
 
-    /// Asks the nodes in turn, as [`ClusterClient::ask`] does. A body is sent to another node only if the
-    /// first surely did not carry the request out. The body and the timeout of `ask` are not used.
+    /// Tries the nodes in order, like [`ClusterClient::ask`]. A body is sent to another node only
+    /// if the request certainly had no effect. The body and the timeout of `req` are ignored.
     pub(super) fn transfer(
         &self,
         ask: ClientRequest<'_>,
@@ -75,7 +74,7 @@ impl ClusterClient {
         })
     }
 
-    /// Asks one node. The inner error is one that another node may not have.
+    /// Sends the request to one node. The outer error is final; the inner one allows failover.
     fn transfer_at(
         &self,
         base: &str,
@@ -95,7 +94,7 @@ impl ClusterClient {
             BodySource::Nothing => SendBody::none(),
             BodySource::Stdin => {
                 repeatable = false;
-                // A bar would overwrite what is typed.
+                // A progress bar would overwrite what the user types.
                 match io::stdin().is_terminal() {
                     true => SendBody::from_owned_reader(io::stdin()),
                     false => SendBody::from_owned_reader(
@@ -110,7 +109,8 @@ impl ClusterClient {
                 if about.is_dir() {
                     return Err(failed(io::ErrorKind::IsADirectory.into()));
                 }
-                // A pipe has no length and is read once; some files of the kernel say 0.
+                // A pipe has no length and can be read only once. Some kernel files report length
+                // 0.
                 repeatable = about.is_file();
                 if repeatable && about.len() > 0 {
                     request = request.header("content-length", about.len());
@@ -137,7 +137,7 @@ impl ClusterClient {
         let _waiting = repeatable.then(|| self.waiting(base));
         match self.agent.run(request) {
             Ok(coming) if coming.status().is_success() => Ok(Ok(coming)),
-            // The first bytes of a value that has none.
+            // A range that starts at 0 of an empty value is empty, not an error.
             Ok(coming) if from_begin && header(&coming, "content-range") == "bytes */0" => {
                 Ok(Ok(http::Response::new(ureq::Body::builder().data(Vec::new()))))
             }
@@ -155,15 +155,15 @@ impl ClusterClient {
     }
 }
 
-/// An answer that is no success, and its status.
+/// Converts an unsuccessful response to an error, and returns it with the status code.
 fn refused(mut coming: IncomingReply) -> (CliError, u16) {
     let status = coming.status().as_u16();
     if status == 304 {
-        let message = "the value is still what --if-none-match names: it was not sent";
+        let message = "not modified: the value still matches --if-none-match";
         return (CliError::new(ExitCodes::Refused, message), status);
     }
     let mut body = Vec::new();
-    // What cannot be read is as good as empty: the status is told in any case.
+    // If the body cannot be read, the status code is still reported.
     let _read = coming.body_mut().as_reader().take(MAX_ERROR).read_to_end(&mut body);
     (CliError::answered(&error_of(status, &body)), status)
 }

@@ -11,7 +11,7 @@ use crate::jobs::{HostSpec, RankMapping};
 use crate::wire::function::PlacementPolicy;
 use crate::wire::users::UserRole;
 
-/// A node that answers one request, and gives it back; before, it says that it is well.
+/// Starts a mock node that answers health checks and one other request, which its thread returns.
 fn node(answer: String) -> (String, JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let base = format!("http://{}", listener.local_addr().unwrap());
@@ -35,7 +35,7 @@ fn node(answer: String) -> (String, JoinHandle<String>) {
     (base, serving)
 }
 
-/// An address that refuses connections.
+/// Returns an address on which nothing listens.
 fn nobody() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     format!("http://{}", listener.local_addr().unwrap())
@@ -45,7 +45,7 @@ fn client(bases: Vec<String>) -> ClusterClient {
     ClusterClient::new(bases, "start it".to_owned(), ClientCredentials::default()).unwrap()
 }
 
-/// An answer of a node.
+/// Formats an HTTP response.
 fn answer(status: u16, body: &str) -> String {
     let length = body.len();
     format!("HTTP/1.1 {status} X\r\nfaasm-result: 7\r\ncontent-length: {length}\r\n\r\n{body}")
@@ -70,13 +70,13 @@ fn the_next_node_is_asked_when_one_is_down_or_full() {
 
 #[test]
 fn a_node_that_is_stopped_is_asked_last() {
-    // It takes connections, as the kernel does for a process that stands still.
+    // The kernel accepts connections even for a stopped process.
     let stopped = TcpListener::bind("127.0.0.1:0").unwrap();
     let silent = format!("http://{}", stopped.local_addr().unwrap());
     let (good, serving) = node(answer(200, "yes"));
     let begun = std::time::Instant::now();
     client(vec![silent, good]).ask(request("GET", "/x")).unwrap();
-    assert!(begun.elapsed() < ANSWER, "it was waited for");
+    assert!(begun.elapsed() < ANSWER, "the client should not wait for the stopped node");
     serving.join().unwrap();
 }
 
@@ -139,7 +139,7 @@ fn another_cluster_on_the_same_address_is_told_nothing() {
     let client = client.only_of(Some(theirs));
     client.check_whose(&own, ANSWER).unwrap();
     serving.join().unwrap();
-    client.check_whose(&own, ANSWER).expect("it is asked once");
+    client.check_whose(&own, ANSWER).expect("the result should be cached");
 }
 
 #[test]
@@ -153,7 +153,7 @@ fn the_authority_beside_a_token_names_its_cluster() {
         ClusterClient::of_url("http://127.0.0.1:1", credentials).unwrap().cluster
     };
     assert_eq!(with(Some("faasm_x".to_owned())), Some(cluster));
-    assert_eq!(with(None), None, "nothing is shown that could go astray");
+    assert_eq!(with(None), None, "without a token, no check is needed");
 }
 
 #[test]

@@ -14,16 +14,17 @@ use crate::api::calls::{ErrorBody, ErrorView, ReadyView};
 use crate::cli::exit::{CliError, CliResult, ExitCodes};
 use crate::cli::progress::{self, Progress};
 
-/// Longest time to connect: a node that is up answers at once.
+/// Short, because a running node accepts connections immediately.
 const CONNECT: Duration = Duration::from_secs(2);
-/// Longest time to move a body either way.
+/// Timeout for sending or receiving a body.
 const TRANSFER: Duration = Duration::from_secs(600);
-/// Largest body taken: an output of the largest limit, and some.
+/// Maximum size of a response body: the largest output limit plus a margin.
 const MAX_BODY: u64 = (1 << 30) + (1 << 20);
-/// From this size on, a body shows how far it is, and is sent only when the node has agreed to its
-/// length (`Expect: 100-continue`).
+/// A body of at least this size shows a progress bar, and is sent only after the node has accepted
+/// its length (`Expect: 100-continue`).
 pub const LARGE_BODY: u64 = 1 << 20;
-/// What nodes answer to anybody: they are asked without a token, also to learn whose they are.
+/// Routes that need no authentication. They are requested without the token, because they are also
+/// used before a node's identity is verified.
 const OPEN: [&str; 3] = ["/healthz", "/readyz", "/v1/certs/ca"];
 
 /// Returns the text of a response header, or an empty string if it is missing.
@@ -33,7 +34,9 @@ pub fn header<'a, B>(reply: &'a http::Response<B>, name: &str) -> &'a str {
 
 /// The error for a response body that is not the expected JSON.
 pub fn unreadable(error: impl std::fmt::Display) -> CliError {
-    let message = format!("the answer is not what this version of faasm reads: {error}");
+    let message = format!(
+        "failed to parse the response, which may be from another version of faasm: {error}"
+    );
     CliError::new(ExitCodes::Unreachable, message)
 }
 
@@ -43,22 +46,23 @@ pub type ClientReply = http::Response<Vec<u8>>;
 /// A successful response whose body has not been read yet.
 pub type IncomingReply = http::Response<ureq::Body>;
 
-/// A success, or the status and body of a refusal, or no answer.
+/// The outer error is a transport failure; the inner one is the status and body of an error
+/// response.
 type NodeAnswer<T> = Result<Result<T, (u16, Vec<u8>)>, ureq::Error>;
 
-/// How one node answered.
+/// The outcome of a request to one node.
 enum NodeAttempt<T> {
-    /// With a success.
     Done(T),
-    /// With an error that another node may not have.
+    /// The request failed, and may be sent to another node.
     Elsewhere(CliError),
-    /// With a certificate that the authority does not vouch for; the error says what to do.
+    /// The node's certificate is not signed by the trusted CA.
     Untrusted(CliError),
 }
 
 impl ClusterClient {
-    /// The nodes, from the first on that answers at once. One that is stopped takes connections, and
-    /// whoever asked it would wait as long as for the longest answer.
+    /// Returns the nodes in failover order, starting with the first that passes a quick health
+    /// check. A stopped process still accepts connections, so a request to it would wait for its
+    /// full timeout.
     pub(super) fn in_turn(&self) -> impl Iterator<Item = &String> {
         let lives = |base: &String| {
             let ask = request("GET", "/healthz").timeout(CONNECT);
@@ -72,12 +76,12 @@ impl ClusterClient {
         self.bases.iter().cycle().skip(first).take(self.bases.len())
     }
 
-    /// Asks, and reads the answer as JSON.
+    /// Executes a request and parses the response as JSON.
     pub(super) fn json<T: DeserializeOwned>(&self, ask: ClientRequest<'_>) -> CliResult<T> {
         serde_json::from_slice(self.ask(ask)?.body()).map_err(unreadable)
     }
 
-    /// Asks one node, by the HTTP address that it announced.
+    /// Like [`Self::json`], but for the node with the advertised address `http`, without failover.
     pub(super) fn json_at<T: DeserializeOwned>(
         &self,
         http: &str,
@@ -91,13 +95,15 @@ impl ClusterClient {
         }
     }
 
-    /// Asks the nodes in turn. A node that cannot be reached or has no room passes the question
-    /// on; a request that must not be made twice is passed on only if it surely was not made.
+    /// Executes a request and reads the response. Fails over to the next node if one is unreachable
+    /// or unavailable (503). A non-idempotent request fails over only if it certainly had no
+    /// effect.
     pub(super) fn ask(&self, ask: ClientRequest<'_>) -> CliResult<ClientReply> {
         self.ask_with(&ask, |base| self.whole(base, &ask))
     }
 
-    /// The same, but leaves the body to be read as it comes: for at most `ask.timeout`.
+    /// Like [`Self::ask`], but returns the body as a stream, which may be read for up to
+    /// `req.timeout`.
     pub(super) fn open(&self, ask: ClientRequest<'_>) -> CliResult<IncomingReply> {
         self.ask_with(&ask, |base| {
             let mut reply = self.run(base, &ask, ask.timeout)?;
@@ -122,7 +128,7 @@ impl ClusterClient {
         check_length(ask)?;
         let (mut last, mut answered) = (None, None);
         for base in self.in_turn() {
-            // The first answer of a node says more than a later one that is unreachable.
+            // An error from a node is more informative than a later connection failure.
             match self.try_node(base, ask, &send)? {
                 NodeAttempt::Done(reply) => return Ok(reply),
                 NodeAttempt::Elsewhere(error) if error.exit == ExitCodes::Refused => {
@@ -141,13 +147,13 @@ impl ClusterClient {
         })
     }
 
-    /// What to say when a node is not known by the authority's certificate that there is.
+    /// Returns an explanation if `error` means that the node's certificate failed verification.
     fn untrusted(&self, base: &str, error: &ureq::Error) -> Option<CliError> {
         let ca = self.ca.as_ref().filter(|_| is_untrusted(error))?.display();
         let message = format!(
-            "{base} shows a certificate that the authority in {ca} does not vouch for ({error}): it \
-             is of another cluster, or its authority was replaced since; `certs/ca.pem` in a \
-             node's data directory has what is trusted now, and `faasm cert ca` prints it"
+            "the certificate of {base} is not signed by the CA in {ca} ({error}): the node \
+             belongs to another cluster, or the CA was replaced; the current CA certificate is \
+             `certs/ca.pem` in a node's data directory, and `faasm cert ca` prints it"
         );
         Some(CliError::new(ExitCodes::Unreachable, message))
     }
@@ -180,8 +186,8 @@ impl ClusterClient {
                 if not_sent(&error) || ask.method != "POST" {
                     return Ok(NodeAttempt::Elsewhere(silent));
                 }
-                // The node cancels what a client that is gone waited for, if it lives.
-                let message = format!("{silent}; the call may have been made: see `faasm ps`");
+                // If the node is still running, it cancels the call of a disconnected client.
+                let message = format!("{silent}; the call may have started, see `faasm ps`");
                 Err(CliError::new(silent.exit, message))
             }
         }
@@ -214,7 +220,7 @@ impl ClusterClient {
         ask.headers.iter().fold(head, |head, (name, value)| head.header(*name, value.as_bytes()))
     }
 
-    /// Sends a request to one node; `reading` is the longest time to read the body.
+    /// Sends a request to one node. `body_timeout` limits the time to read the response body.
     fn run(
         &self,
         base: &str,
@@ -238,14 +244,15 @@ impl ClusterClient {
         serde_json::from_slice(reply.body()).ok()
     }
 
-    /// Shows that a node is waited for, and why if it says so, unless the command shows more already.
+    /// Shows a spinner while waiting for a node or a leader election, unless another indicator is
+    /// active.
     pub(super) fn waiting(&self, base: &str) -> Option<Progress> {
         let text = format!("waiting for {base}");
         let client = self.clone();
         let base = base.to_owned();
         let look = move || {
             let view = client.readiness(&base, CONNECT)?;
-            let what = if view.leader.is_some() { &base } else { "the election of a leader" };
+            let what = if view.leader.is_some() { &base } else { "a leader election" };
             Some(format!("waiting for {what}"))
         };
         progress::is_idle().then(|| Progress::watched(text, look))
@@ -273,14 +280,15 @@ fn check_length(ask: &ClientRequest<'_>) -> CliResult<()> {
         return Ok(());
     }
     let message = format!(
-        "names, options and arguments have {} bytes in all, and nodes take less than {MAX_URI}: give \
-         functions more by --input",
+        "the names, options and arguments total {} bytes, but must be less than {MAX_URI}; pass \
+         larger data with --input",
         ask.path.len()
     );
     Err(CliError::new(ExitCodes::Usage, message))
 }
 
-/// The agent: no proxy, since a cluster on loopback is never behind one.
+/// Creates the HTTP agent. It ignores proxy settings, since a cluster on loopback is never behind a
+/// proxy.
 pub fn agent(tls: TlsConfig) -> Agent {
     Agent::config_builder()
         .http_status_as_error(false)
@@ -295,23 +303,23 @@ pub fn agent(tls: TlsConfig) -> Agent {
         .new_agent()
 }
 
-/// Whether the node's certificate was refused, before anything was sent.
+/// Whether the node's certificate was rejected, in which case nothing was sent.
 fn is_untrusted(error: &ureq::Error) -> bool {
     let ureq::Error::Io(error) = error else { return false };
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     matches!(inner, Some(rustls::Error::InvalidCertificate(_)))
 }
 
-/// What to say of a node that did not answer.
+/// Converts a transport failure.
 pub fn silent(base: &str, error: &ureq::Error) -> CliError {
     let exit = match error {
         ureq::Error::Timeout(ureq::Timeout::RecvResponse) => ExitCodes::TimedOut,
         _ => ExitCodes::Unreachable,
     };
-    CliError::new(exit, format!("{base} does not answer: {error}"))
+    CliError::new(exit, format!("no response from {base}: {error}"))
 }
 
-/// Whether a request surely did not reach the node.
+/// Whether the request certainly did not reach the node.
 pub fn not_sent(error: &ureq::Error) -> bool {
     match error {
         ureq::Error::Io(error) => error.kind() == io::ErrorKind::ConnectionRefused,
@@ -323,7 +331,8 @@ pub fn not_sent(error: &ureq::Error) -> bool {
     }
 }
 
-/// The error in an answer; one of our own for an answer that is none of a node.
+/// Parses an error response. If it is not from a faasm node, uses the status and the start of the
+/// body.
 pub fn error_of(status: u16, body: &[u8]) -> ErrorView {
     serde_json::from_slice::<ErrorBody>(body).map(|body| body.error).unwrap_or_else(|_| {
         let text = String::from_utf8_lossy(body);

@@ -1,6 +1,8 @@
-//! Whose nodes answer. Another cluster, or another program, may have the addresses of one that is
-//! down, and neither its tokens nor its users' requests are for that. Over TLS the authority tells;
-//! in the clear a node is asked which one it has before it is asked anything else.
+//! Verifies that a node belongs to the expected cluster. While a cluster is down, another cluster
+//! or program may take over its addresses, and must not receive its tokens or requests.
+//!
+//! With TLS, the handshake verifies this. With plain HTTP, the client fetches the node's CA
+//! certificate before it sends any other request.
 
 use std::time::Duration;
 
@@ -11,8 +13,8 @@ use crate::cli::exit::{CliError, CliResult, ExitCodes};
 use crate::net::cluster_named;
 
 impl ClusterClient {
-    /// An error if what answers at `base` is no node of this client's cluster, or does not answer
-    /// within `within`. Where the cluster is not known, whoever is there will do.
+    /// Fails if `base` is not a node of the expected cluster, or does not respond within `timeout`.
+    /// Succeeds if the expected cluster is unknown.
     pub fn check_whose(&self, base: &str, within: Duration) -> CliResult<()> {
         let Some(cluster) = self.cluster.filter(|_| base.starts_with("http://")) else {
             return Ok(());
@@ -32,7 +34,7 @@ impl ClusterClient {
         }
         let who = found.map_or("another program".to_owned(), |other| format!("cluster {other}"));
         let message =
-            format!("{base} belongs to {who}, not to cluster {cluster}: it is told nothing");
+            format!("{base} belongs to {who}, not to cluster {cluster}; the request was not sent");
         Err(CliError::new(ExitCodes::Unreachable, message))
     }
 }
