@@ -71,8 +71,8 @@ struct LiveState {
     client: Arc<ClusterClient>,
     call: String,
     folder: Arc<Mutex<Folder>>,
-    /// After a signal nothing is exchanged. The job's files may have been gathered already, and their
-    /// older contents would replace what counts as sent.
+    /// After a signal nothing is exchanged. The job's files may have been gathered already, and
+    /// their older contents would replace what counts as sent.
     signal: Stopped,
     home: PathBuf,
     /// The cursor from the job's last listing.

@@ -30,7 +30,7 @@ impl ClusterClient {
         self.json(request("GET", "/v1/nodes"))
     }
 
-    /// `T` is `ClusterUsageView`, or `serde_json::Value` to keep fields that this version does not know.
+    /// `T` is `ClusterUsageView`, or `serde_json::Value` to keep unknown fields.
     pub fn node_usage<T: DeserializeOwned>(&self) -> CliResult<T> {
         self.json(request("GET", "/v1/nodes/usage"))
     }
@@ -74,7 +74,8 @@ impl ClusterClient {
         Ok(self.ask(request("GET", "/v1/certs/ca"))?.into_body())
     }
 
-    /// With `authority`, also replaces the CA. `finish` completes that without the nodes that are down.
+    /// With `authority`, also replaces the CA. `finish` completes that without the nodes that are
+    /// down.
     pub fn rotate_certs(&self, authority: bool, finish: bool) -> CliResult<RotatedView> {
         let ask = request("POST", "/v1/certs/rotate");
         self.json(ask.flag("authority", authority).flag("finish", finish))
