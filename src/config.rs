@@ -1,7 +1,8 @@
-//! Configuration: what a cluster is, as data, and an options struct per component, each field
-//! with its reason. A configuration file names only what it changes.
+//! Configuration: the definition of a cluster, and one options struct per component. An options
+//! file lists only the settings that differ from the defaults.
 //!
-//! The comments of the options are their manual: `scripts/fix` writes them into `docs/settings.md`.
+//! The doc comments of the options are user documentation: `scripts/fix` copies them into
+//! `docs/settings.md`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -26,69 +27,68 @@ pub use state::StateOptions;
 use self::quantity::{SizeSetting, TimeSetting};
 use crate::id::{ClusterId, NodeId};
 
-/// Everything one node is started with.
+/// The complete startup configuration of one node.
 #[derive(Debug, Clone)]
 pub struct NodeConfig {
-    /// The cluster it belongs to.
     pub cluster: ClusterConfig,
-    /// Which of its nodes this is.
+    /// This node's id in `cluster`.
     pub node: NodeId,
-    /// Where it keeps its log, blobs and certificates; made when missing.
+    /// Holds the node's log, blobs and certificates; created if missing.
     pub data_dir: PathBuf,
-    /// Settings of the components.
     pub options: NodeOptions,
 }
 
 impl NodeConfig {
-    /// Where its certificate, its key and the authority it trusts are.
+    /// The directory with the node's certificate, its key and the CA certificate.
     pub fn certs_dir(&self) -> PathBuf {
         certs_dir(&self.data_dir)
     }
 }
 
-/// Where a node with this data directory has its certificate.
+/// The certificate directory within a node's data directory.
 pub fn certs_dir(data_dir: &std::path::Path) -> PathBuf {
     data_dir.join("certs")
 }
 
-/// What a cluster is: read from a file such as `cluster/local.toml`.
+/// The definition of a cluster, read from a file such as `cluster/local.toml`.
 #[derive(Debug, Clone, Serialize, Deserialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub struct ClusterConfig {
-    /// For people.
+    /// A display name.
     pub name: String,
-    /// Nodes with another id are refused; drawn when the cluster is made.
+    /// Generated when the cluster is created. Nodes with a different cluster id are rejected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
-    /// BLAKE3 of the first admin's token, in hexadecimal; without it there is none.
+    /// The BLAKE3 hash of the initial admin token, in hexadecimal. If unset, there is no such
+    /// token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admin_token_hash: Option<String>,
-    /// The nodes that it began with, in order, where others have joined since; without it all.
+    /// The ids of the initial members, in order. If empty, all of `nodes` are initial members.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub founders: Vec<u64>,
-    /// All its nodes. The first three vote (one, if there are fewer than three).
+    /// The first three nodes are voters, or only the first if there are fewer than three.
     pub nodes: Vec<NodeAddress>,
 }
 
-/// Where a node listens.
+/// The addresses on which a node listens.
 #[derive(Debug, Clone, Serialize, Deserialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub struct NodeAddress {
-    /// Its id, from 1.
+    /// Node ids start at 1.
     pub id: u64,
-    /// QUIC, for the other nodes. Port 0 picks a free one (one-node clusters and tests only).
+    /// The address for other nodes. Port 0 picks a free port (one-node clusters and tests only).
     pub quic: SocketAddr,
-    /// HTTP, for clients.
+    /// The address for clients.
     pub http: SocketAddr,
 }
 
 impl ClusterConfig {
-    /// The cluster's id, if it was given one that is valid.
+    /// The cluster id, if it is set and valid.
     pub fn cluster_id(&self) -> Option<ClusterId> {
         self.id.as_deref().and_then(|id| id.parse().ok())
     }
 
-    /// The nodes that it began with.
+    /// The initial members.
     pub fn founders(&self) -> Vec<NodeId> {
         match self.founders.is_empty() {
             true => self.nodes.iter().map(|node| NodeId(node.id)).collect(),
@@ -96,41 +96,40 @@ impl ClusterConfig {
         }
     }
 
-    /// The founders that vote at first: three, or one when there are fewer.
+    /// The initial voters: the first three founders, or only the first if there are fewer.
     pub fn voters(&self) -> Vec<NodeId> {
         let mut founders = self.founders();
         founders.truncate(if founders.len() >= 3 { 3 } else { 1 });
         founders
     }
 
-    /// The address entry of a node.
     pub fn node(&self, id: NodeId) -> Option<&NodeAddress> {
         self.nodes.iter().find(|n| n.id == id.0)
     }
 }
 
-/// Settings of the components.
+/// The settings of a node, by component.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct NodeOptions {
-    /// Connections.
+    /// Connections between nodes.
     pub net: NetOptions,
-    /// Raft and sessions.
+    /// Raft and node sessions.
     pub consensus: ConsensusOptions,
-    /// Instances.
+    /// Function instances.
     pub function: FunctionOptions,
-    /// Placement.
+    /// Call placement and queueing.
     pub scheduler: SchedulerOptions,
-    /// Calls and records.
+    /// Calls and their records.
     pub calls: CallOptions,
-    /// Blobs.
+    /// The blob store.
     #[serde(alias = "files")]
     pub blobs: BlobOptions,
-    /// Values.
+    /// The state store.
     pub state: StateOptions,
-    /// HTTP.
+    /// The HTTP API.
     pub gateway: GatewayOptions,
-    /// Spans.
+    /// Tracing.
     pub monitor: MonitorOptions,
 }
 
@@ -138,15 +137,17 @@ pub struct NodeOptions {
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct NetOptions {
-    /// A peer silent for this long is down; it may take one `keep_alive` longer. Lower finds
-    /// deaths sooner, and takes pauses for them.
+    /// How long a peer may be silent before it is considered down; detection can take one
+    /// `keep_alive` longer. A lower value detects failures sooner, but may mistake a pause for a
+    /// failure.
     #[serde(with = "TimeSetting")]
     pub silence: Duration,
-    /// How often a silent connection is kept alive; at least three must fit into `silence`.
+    /// The interval between keep-alive packets on an idle connection. Must be less than a third of
+    /// `silence`.
     #[serde(with = "TimeSetting")]
     pub keep_alive: Duration,
-    /// Most bytes queued to one peer and service before more is refused; at least the longest
-    /// message, about 2.1 MiB.
+    /// The maximum number of bytes queued per peer and service; further messages are rejected.
+    /// Should be at least the size of the largest message, about 2.1 MiB.
     #[serde(with = "SizeSetting")]
     pub queue_bytes: usize,
 }
@@ -165,20 +166,23 @@ impl Default for NetOptions {
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct ConsensusOptions {
-    /// One Raft tick, at least 10 ms. Heartbeats go every 2, elections start after 10 to 20 without
-    /// one. Lower replaces a dead leader sooner, and takes a busy or slow one for dead.
+    /// The duration of a Raft tick, at least 10 ms. The leader sends a heartbeat every 2 ticks, and
+    /// an election starts after 10 to 20 ticks without one. A lower value replaces a failed leader
+    /// sooner, but may mistake a busy or slow leader for a failed one.
     #[serde(with = "TimeSetting")]
     pub tick: Duration,
-    /// How long a session lasts after a renewal was sent, at least 10 ticks. Lower tells sooner
-    /// that a node is lost, and takes pauses for it; it should outlast the election of a leader
-    /// (20 ticks and a little), else every change of leader stops all nodes for a moment.
+    /// How long a node's session remains valid after a renewal was sent, at least 10 ticks. A lower
+    /// value detects failures sooner, but may mistake a pause for a failure. It should exceed the
+    /// duration of a leader election (a little over 20 ticks); otherwise every change of leader
+    /// briefly stalls all nodes.
     #[serde(with = "TimeSetting")]
     pub session: Duration,
-    /// Applied entries after which a snapshot is taken and the log compacted. Lower makes starts
-    /// quicker and writes more; nodes that were away longer than that catch up by snapshot.
+    /// The number of applied Raft entries after which a snapshot is taken and the log is compacted.
+    /// A lower value shortens restarts, but writes more to disk. A node that falls further behind
+    /// catches up from a snapshot.
     pub snapshot_after: u64,
-    /// How long a voter is down before another node votes in its place. Lower restores the
-    /// tolerance of failures sooner, and replaces nodes that only restart.
+    /// How long a voter may be down before another node is promoted to replace it. A lower value
+    /// restores fault tolerance sooner, but may replace nodes that are only restarting.
     #[serde(with = "TimeSetting")]
     pub replace_after: Duration,
 }
@@ -194,28 +198,32 @@ impl Default for ConsensusOptions {
     }
 }
 
-/// Settings of instances.
+/// Settings of function instances.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct FunctionOptions {
-    /// Threads that run guests; 0 means one per core.
+    /// The number of threads that run functions; 0 means one per core.
     pub workers: usize,
-    /// Most instances alive at once; lowered where `vm.max_map_count` allows fewer.
+    /// The maximum number of concurrent instances on the node. It is reduced automatically if
+    /// `vm.max_map_count` allows fewer.
     pub instances: usize,
-    /// Share of the machine's memory that private guest memory may take, in percent.
+    /// The maximum private memory of all instances, as a percentage of the machine's memory.
     pub memory_percent: u8,
-    /// Bytes of compiled modules kept in memory.
+    /// The size of the in-memory cache of compiled modules. A larger cache avoids reloading
+    /// modules.
     #[serde(with = "SizeSetting")]
     pub module_cache: usize,
-    /// What functions may connect to whose user has no rules of an admin's, as in `["*:443"]`.
-    /// Without it those of users may name
-    /// what `*:*` means, which is neither a node nor the machine itself, and those of admins anything.
+    /// The destinations that functions may connect to if no admin has set network rules for their
+    /// user, for example `["*:443"]`. If unset, the functions of users are limited to `*:*`, which
+    /// excludes the cluster's nodes and the local machine, and the functions of admins are not
+    /// limited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network: Option<Vec<String>>,
-    /// Sockets that functions may have open on the node. A user gets one more while it has fewer than are
-    /// free, so that others always find some.
+    /// The maximum number of sockets that functions may have open on the node. A user can open
+    /// another socket only while holding fewer than remain free, so that no user can take them all.
     pub sockets: usize,
-    /// Bytes a second that the functions of one user may send and receive on the node; 0 means any number.
+    /// The network bandwidth of each user's functions on the node, in bytes sent and received per
+    /// second; 0 means unlimited.
     #[serde(with = "SizeSetting")]
     pub network_rate: u64,
     /// Whether modules with threads may run. They need shared memories, which wasmtime's security
@@ -247,15 +255,18 @@ impl Default for FunctionOptions {
     }
 }
 
-/// Settings of placement.
+/// Settings of call placement and queueing.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct SchedulerOptions {
-    /// Starts under way per guest worker.
+    /// The number of calls that may be starting concurrently, per worker thread
+    /// (`function.workers`). Further calls wait in the queue.
     pub slots_per_worker: usize,
-    /// Starts of one user that may wait on a node; more are refused with `FAASM_EFULL`.
+    /// The maximum number of queued calls per user on a node; further calls are rejected with
+    /// `FAASM_EFULL`.
     pub queue_per_user: usize,
-    /// How often load is told to the others.
+    /// The interval at which a node reports its load to the other nodes. A lower value gives
+    /// placement more recent data, but sends more messages.
     #[serde(with = "TimeSetting")]
     pub report: Duration,
 }
@@ -270,27 +281,27 @@ impl Default for SchedulerOptions {
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct CallOptions {
-    /// Most calls above a call.
+    /// The maximum nesting depth of chained calls.
     pub depth: u32,
-    /// Children one call may chain.
+    /// The maximum number of children that one call may chain.
     pub children: u32,
-    /// Calls of one user alive on one node; 0 means seven eighths of the instances it can hold, so
-    /// that no user can take them all.
+    /// The maximum number of active calls per user on a node; 0 means seven eighths of the node's
+    /// instance limit, so that no user can take all instances.
     pub live_per_user: usize,
-    /// How long the record of a call is kept after its end, unless the call was an accepted one.
+    /// How long the record of a completed call is retained. Does not apply to durable calls.
     #[serde(with = "TimeSetting")]
     pub record_age: Duration,
-    /// Most records kept on a node.
+    /// The maximum number of call records retained on a node.
     pub records: usize,
-    /// Bytes of inputs and outputs that calls may hold on a node outside of any instance, also those
-    /// that clients have not read; one user half of them.
+    /// The maximum memory on a node for inputs and outputs of calls outside of instances, including
+    /// outputs that clients have not read yet. One user may use half of it.
     #[serde(with = "SizeSetting")]
     pub held_bytes: usize,
-    /// Bytes of outputs and logs kept beside the records.
+    /// The maximum total size of the outputs and logs that are retained with call records.
     #[serde(with = "SizeSetting")]
     pub record_bytes: usize,
-    /// Bytes of disk for outputs of chained calls that do not fit into memory while their parents
-    /// run; one user may use half of them.
+    /// The maximum disk space for outputs of chained calls that do not fit in memory while their
+    /// parents are running. One user may use half of it.
     #[serde(with = "SizeSetting")]
     pub spill_bytes: usize,
 }
@@ -314,25 +325,28 @@ impl Default for CallOptions {
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct BlobOptions {
-    /// Copies of a blob, or as many as there are nodes.
+    /// The number of replicas of each blob, limited by the number of nodes. More replicas tolerate
+    /// more failures, but use more disk space.
     pub copies: usize,
-    /// Bytes of blobs cached that need not be here.
+    /// The disk space for caching blobs of which this node is not a replica. A larger cache avoids
+    /// downloads from other nodes.
     #[serde(with = "SizeSetting")]
     pub cache_bytes: u64,
-    /// Bytes of its disk that the blob store leaves free: Raft's log, compiled modules and logs are
-    /// on it, too, and a node whose log cannot grow ends. Cached blobs go first, then uploads are
-    /// refused.
+    /// The disk space that the blob store leaves free. The Raft log, compiled modules and logs
+    /// share the disk, and a node stops if its Raft log cannot grow. When the reserve is reached,
+    /// cached blobs are evicted first, then uploads are rejected.
     #[serde(with = "SizeSetting")]
     pub reserve_bytes: u64,
-    /// Bytes of blobs read a second to look for damage. Higher finds it sooner, and takes more of
-    /// the disk; the default reads a terabyte in a day and a half, at half a percent of a core.
+    /// The rate at which blobs are read to detect corruption, in bytes per second. A higher value
+    /// detects it sooner, but uses more disk bandwidth. The default scrubs a terabyte in a day and
+    /// a half, using 0.5% of a core.
     #[serde(with = "SizeSetting")]
     pub scrub_rate: u64,
-    /// Least time from one reading of all blobs to the next; the first begins a minute after the
-    /// start at most.
+    /// The minimum interval between two scrubs of all blobs. The first scrub begins within a minute
+    /// of startup.
     #[serde(with = "TimeSetting")]
     pub scrub_period: Duration,
-    /// Keeps blobs in a bucket instead of on the nodes; the same for all nodes.
+    /// Stores blobs in an S3 bucket instead of on the nodes. Must be the same on all nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3Options>,
 }
@@ -350,25 +364,27 @@ impl Default for BlobOptions {
     }
 }
 
-/// A bucket of an S3 service. Its keys come from the node's environment, if no file is named:
-/// `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and, if there is one, `AWS_SESSION_TOKEN`.
+/// An S3 bucket. Unless `keys_file` is set, the credentials come from the node's environment:
+/// `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and, optionally, `AWS_SESSION_TOKEN`.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct S3Options {
-    /// The bucket that keeps blobs instead of the nodes. It must exist, and be the same for all nodes.
+    /// The bucket in which blobs are stored instead of on the nodes. It must exist, and must be the
+    /// same on all nodes.
     pub bucket: String,
-    /// URL of the service; Amazon's for the region when left out.
+    /// The URL of the S3 service. Defaults to the AWS endpoint of the region.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<String>,
-    /// Region, as the signature of requests names it.
+    /// The region used to sign requests.
     pub region: String,
-    /// Put before the names of all objects, so that a bucket can be shared.
+    /// A prefix for all object keys, so that a bucket can be shared.
     pub prefix: String,
-    /// A file with its keys, as the tools of AWS keep them. It is read again for each request, so that
-    /// temporary keys can be replaced while the node runs.
+    /// The absolute path of a credentials file in the format of the AWS tools. It is read for every
+    /// request, so that temporary credentials can be rotated while the node is running.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keys_file: Option<PathBuf>,
-    /// Allows an `http://` endpoint: who can listen to the network can then read blobs.
+    /// Whether an `http://` endpoint is allowed. Anyone who can observe the network can then read
+    /// blobs.
     pub allow_http: bool,
 }
 
@@ -389,26 +405,27 @@ impl Default for S3Options {
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct GatewayOptions {
-    /// Largest request body, in bytes.
+    /// The maximum size of a request body.
     #[serde(with = "SizeSetting")]
     pub body_bytes: usize,
-    /// Bytes of all request bodies held at once; more get 503 with Retry-After.
+    /// The maximum total size of the request bodies held in memory; further requests receive 503
+    /// with Retry-After.
     #[serde(with = "SizeSetting")]
     pub bodies_bytes: usize,
-    /// Requests under way at once; more get 503 with Retry-After.
+    /// The maximum number of requests in flight; further requests receive 503 with Retry-After.
     pub requests: usize,
-    /// Connections open at once; more get 503 and are closed.
+    /// The maximum number of open connections; further connections receive 503 and are closed.
     pub connections: usize,
-    /// Requests of one user under way at once; more get 429 with Retry-After. 0 means a fifth of
-    /// `requests`, so that it takes five users to fill a node.
+    /// The maximum number of requests in flight per user; further requests receive 429 with
+    /// Retry-After. 0 means a fifth of `requests`, so that it takes five users to saturate a node.
     pub requests_per_user: usize,
-    /// Connections that one user uses; on further ones it gets 429, and they are closed. 0 means
-    /// half of `connections`, so that others always find room.
+    /// The maximum number of connections per user; further connections receive 429 and are closed.
+    /// 0 means half of `connections`, so that other users can still connect.
     pub connections_per_user: usize,
-    /// Connections from one IP address, which is all that is known before a request came; 0 means
-    /// three quarters of `connections`.
+    /// The maximum number of connections per IP address, which also limits clients that have not
+    /// sent a request yet. 0 means three quarters of `connections`.
     pub connections_per_address: usize,
-    /// Speak TLS on loopback too; elsewhere it always is spoken.
+    /// Whether to use TLS on loopback addresses too. Other addresses always use TLS.
     pub tls: bool,
     /// Host names, besides `localhost` and loopback addresses, under which requests without a token
     /// are accepted while the cluster has no users, as in `["faasm.test"]`.
@@ -416,23 +433,23 @@ pub struct GatewayOptions {
 }
 
 impl GatewayOptions {
-    /// Requests of one user under way at once.
+    /// The effective value of `requests_per_user`.
     pub fn user_requests(&self) -> usize {
         or(self.requests_per_user, self.requests / 5)
     }
 
-    /// Connections of one user.
+    /// The effective value of `connections_per_user`.
     pub fn user_connections(&self) -> usize {
         or(self.connections_per_user, self.connections / 2)
     }
 
-    /// Connections from one address.
+    /// The effective value of `connections_per_address`.
     pub fn address_connections(&self) -> usize {
         or(self.connections_per_address, self.connections - self.connections / 4)
     }
 }
 
-/// A limit, or for 0 its default; at least 1.
+/// Returns `limit`, or `default` if `limit` is 0; never less than 1.
 fn or(limit: usize, default: usize) -> usize {
     if limit == 0 { default.max(1) } else { limit }
 }

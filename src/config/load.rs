@@ -1,4 +1,5 @@
-//! Reading configuration files. An error names the file, the field and what is allowed.
+//! Loading and validation of configuration files. An error names the file, the field and the
+//! allowed values.
 
 use std::collections::HashSet;
 use std::net::IpAddr;
@@ -9,51 +10,37 @@ use serde::de::DeserializeOwned;
 
 use super::{ClusterConfig, NodeOptions, S3Options, text};
 
-/// Largest configuration file read, in bytes: far above any real one.
+/// Far larger than any real configuration file.
 const MAX_FILE: u64 = 1 << 20;
-/// Most nodes of one cluster: every node holds a connection to every other.
+/// Limited because every node holds a connection to every other node.
 pub const MAX_NODES: usize = 256;
-/// Longest name of a cluster, in characters.
+/// In characters.
 const MAX_CLUSTER_NAME: usize = 64;
-/// Shortest Raft tick: below it, a node under load would be taken for dead.
+/// With a shorter Raft tick, a node under load would be mistaken for a failed one.
 const MIN_TICK: Duration = Duration::from_millis(10);
 
 /// Why a configuration cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// The file cannot be read.
     #[error("{}: {why}", path.display())]
-    Read {
-        /// Which file.
-        path: PathBuf,
-        /// Why.
-        why: std::io::Error,
-    },
-    /// Not TOML, or not these fields.
+    Read { path: PathBuf, why: std::io::Error },
+    /// The file is not valid TOML, or does not match the schema.
     #[error("{}: {why}", path.display())]
     Parse {
-        /// Which file.
         path: PathBuf,
-        /// Line, column, and what was expected.
+        /// The line, the column and what was expected.
         why: String,
     },
-    /// A value that is not allowed.
     #[error("{}: {problem}", path.display())]
-    Invalid {
-        /// Which file.
-        path: PathBuf,
-        /// Which value.
-        problem: ConfigProblem,
-    },
+    Invalid { path: PathBuf, problem: ConfigProblem },
 }
 
-/// A value that is not allowed.
+/// A setting with an invalid value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{field}`: {why}")]
 pub struct ConfigProblem {
-    /// The field, as a path from the top of the file.
+    /// The path of the field, such as `nodes[1].id`.
     pub field: String,
-    /// What is wrong, and what is allowed.
     pub why: String,
 }
 
@@ -64,7 +51,7 @@ impl ConfigProblem {
 }
 
 impl ClusterConfig {
-    /// Reads and checks a cluster file.
+    /// Reads and validates a cluster file.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
         let config: Self = read_toml(path)?;
         let invalid = |problem| ConfigError::Invalid { path: path.to_owned(), problem };
@@ -72,27 +59,27 @@ impl ClusterConfig {
         Ok(config)
     }
 
-    /// Checks what the types cannot: unique ids and addresses, a hash that is one.
+    /// Checks the constraints that the types cannot express, such as unique ids and addresses.
     pub fn validate(&self) -> Result<(), ConfigProblem> {
         let name_fits = (1..=MAX_CLUSTER_NAME).contains(&self.name.chars().count());
         if !name_fits || self.name.chars().any(char::is_control) {
-            return Err(ConfigProblem::new("name", "1 to 64 printable characters are allowed"));
+            return Err(ConfigProblem::new("name", "must be 1 to 64 printable characters"));
         }
         if self.id.is_some() && self.cluster_id().is_none() {
             return Err(ConfigProblem::new(
                 "id",
-                "32 hexadecimal digits are allowed; leave it out in a \
-                file that describes a cluster yet to be made",
+                "must be 32 hexadecimal digits; omit it if the cluster has not been created \
+                 yet",
             ));
         }
         let is_hash =
             |text: &String| text.len() == 64 && text.bytes().all(|b| b.is_ascii_hexdigit());
         if self.admin_token_hash.as_ref().is_some_and(|text| !is_hash(text)) {
-            let why = "64 hexadecimal digits are allowed: the BLAKE3 hash of the admin's token";
+            let why = "must be 64 hexadecimal digits: the BLAKE3 hash of the admin token";
             return Err(ConfigProblem::new("admin_token_hash", why));
         }
         if !(1..=MAX_NODES).contains(&self.nodes.len()) {
-            return Err(ConfigProblem::new("nodes", format!("1 to {MAX_NODES} nodes are allowed")));
+            return Err(ConfigProblem::new("nodes", format!("must list 1 to {MAX_NODES} nodes")));
         }
         self.validate_nodes()
     }
@@ -102,25 +89,26 @@ impl ClusterConfig {
         for (index, node) in self.nodes.iter().enumerate() {
             let field = |name| format!("nodes[{index}].{name}");
             if node.id == 0 {
-                return Err(ConfigProblem::new(field("id"), "ids start at 1"));
+                return Err(ConfigProblem::new(field("id"), "node ids start at 1"));
             }
             if !ids.insert(node.id) {
-                return Err(ConfigProblem::new(field("id"), format!("{} is given twice", node.id)));
+                return Err(ConfigProblem::new(field("id"), format!("duplicate id {}", node.id)));
             }
             if node.http.ip().is_unspecified() {
-                let why = "clients and other nodes reach no such address: name one of this \
-                           machine's, or 127.0.0.1 for this machine alone";
+                let why = "clients and other nodes cannot connect to a wildcard address; use an \
+                     address of this machine, or 127.0.0.1 for local access only";
                 return Err(ConfigProblem::new(field("http"), format!("{}: {why}", node.http)));
             }
             let ports = [("quic", node.quic, &mut quic), ("http", node.http, &mut http)];
             for (name, address, seen) in ports {
                 if address.port() == 0 {
                     if self.nodes.len() > 1 && name == "quic" {
-                        let why = "port 0 is for a cluster of one: the others must know the port";
+                        let why = "port 0 is only allowed in a one-node cluster, because other nodes \
+                             must know the port";
                         return Err(ConfigProblem::new(field(name), why));
                     }
                 } else if !seen.insert(address) {
-                    let why = format!("{address} is given twice");
+                    let why = format!("duplicate address {address}");
                     return Err(ConfigProblem::new(field(name), why));
                 }
             }
@@ -130,12 +118,12 @@ impl ClusterConfig {
 }
 
 impl NodeOptions {
-    /// Reads and checks an options file. It names only what it changes.
+    /// Reads and validates an options file. Omitted settings keep their defaults.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
         Self::load_with_text(path).map(|(options, _)| options)
     }
 
-    /// The same, with the file's text: a pipe cannot be read again for it.
+    /// Like [`Self::load`], but also returns the text, because a pipe cannot be read twice.
     pub fn load_with_text(path: &Path) -> Result<(Self, String), ConfigError> {
         let text = read_text(path)?;
         let invalid = |problem| ConfigError::Invalid { path: path.to_owned(), problem };
@@ -150,37 +138,35 @@ impl NodeOptions {
         Ok((options, text))
     }
 
-    /// Checks what the types cannot.
+    /// Checks the constraints that the types cannot express.
     pub fn validate(&self) -> Result<(), ConfigProblem> {
         if self.net.keep_alive.is_zero() || self.net.keep_alive * 3 >= self.net.silence {
             return Err(ConfigProblem::new(
                 "net.keep_alive",
-                "it must be above 0, and three times it below net.silence: one lost packet must \
-                 not make a peer look dead",
+                "must be greater than 0 and less than a third of net.silence, so that one lost \
+                 packet does not mark a peer as down",
             ));
         }
         if self.consensus.tick < MIN_TICK {
-            return Err(ConfigProblem::new(
-                "consensus.tick",
-                "10 milliseconds or more are allowed",
-            ));
+            return Err(ConfigProblem::new("consensus.tick", "must be at least 10 ms"));
         }
         if self.consensus.session < self.consensus.tick * 10 {
             return Err(ConfigProblem::new(
                 "consensus.session",
-                "ten times consensus.tick or more are allowed: a session is renewed on ticks",
+                "must be at least ten times consensus.tick, because sessions are renewed on \
+                 ticks",
             ));
         }
         let percent = self.function.memory_percent;
         if !(1..=100).contains(&percent) {
-            let why = format!("{percent} is not in 1 to 100");
+            let why = format!("must be between 1 and 100, but is {percent}");
             return Err(ConfigProblem::new("function.memory_percent", why));
         }
         if self.function.busy_poll_percent > 1_000 {
             return Err(ConfigProblem::new("function.busy_poll_percent", "must be at most 1000"));
         }
         if self.monitor.otlp_percent > 100 {
-            return Err(ConfigProblem::new("monitor.otlp_percent", "0 to 100 are allowed"));
+            return Err(ConfigProblem::new("monitor.otlp_percent", "must be at most 100"));
         }
         let is_host = |text: &String| {
             let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
@@ -195,13 +181,13 @@ impl NodeOptions {
         }
         for (field, value) in self.counts() {
             if value == 0 {
-                return Err(ConfigProblem::new(field, "1 or more is allowed"));
+                return Err(ConfigProblem::new(field, "must be greater than 0"));
             }
         }
         Ok(())
     }
 
-    /// What must not be zero: nothing would run.
+    /// The settings that must not be zero.
     fn counts(&self) -> [(&'static str, u64); 17] {
         [
             ("net.queue_bytes", self.net.queue_bytes as u64),
@@ -229,28 +215,29 @@ impl S3Options {
     fn validate(&self) -> Result<(), ConfigProblem> {
         let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '.';
         if !(3..=63).contains(&self.bucket.len()) || !self.bucket.chars().all(plain) {
-            let why = "3 to 63 lower case letters, digits, `-` and `.` are allowed";
+            let why = "must be 3 to 63 lowercase letters, digits, `-` or `.`";
             return Err(ConfigProblem::new("blobs.s3.bucket", why));
         }
         let plain = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
         if !self.prefix.chars().all(plain) || self.prefix.split('/').any(|part| part == "..") {
-            let why = "letters, digits, `-`, `_`, `.` and `/` are allowed";
+            let why =
+                "may contain only letters, digits, `-`, `_`, `.` and `/`, and no `..` component";
             return Err(ConfigProblem::new("blobs.s3.prefix", why));
         }
         if self.region.is_empty() {
-            let why = "a name is needed; `us-east-1` will do for a service without regions";
+            let why = "must not be empty; use `us-east-1` for a service without regions";
             return Err(ConfigProblem::new("blobs.s3.region", why));
         }
         if self.keys_file.as_ref().is_some_and(|file| file.is_relative()) {
-            let why = "the whole path is needed, from `/` on";
+            let why = "must be an absolute path";
             return Err(ConfigProblem::new("blobs.s3.keys_file", why));
         }
         let why = match self.endpoint.as_deref() {
             Some(url) if url.starts_with("http://") && !self.allow_http => {
-                "it is not encrypted: use https://, or set `allow_http = true`"
+                "http:// is not encrypted; use https://, or set `allow_http = true`"
             }
             Some(url) if !url.starts_with("http://") && !url.starts_with("https://") => {
-                "a URL that begins with https:// or http:// is allowed"
+                "must be a URL that starts with https:// or http://"
             }
             _ => return Ok(()),
         };

@@ -1,4 +1,4 @@
-//! Settings of what is kept and exported for people who watch.
+//! Settings of span retention and trace export.
 
 use std::str::FromStr;
 
@@ -8,18 +8,19 @@ use serde::{Deserialize, Serialize};
 
 use super::quantity::SizeSetting;
 
-/// Settings of spans.
+/// Settings of tracing.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct MonitorOptions {
-    /// Memory for the spans of calls that ended on a node; the default holds 80,000.
+    /// The memory for the spans of calls that completed on a node. The default holds about 80,000
+    /// spans.
     #[serde(with = "SizeSetting")]
     pub span_bytes: usize,
-    /// The collector of OpenTelemetry that gets the spans, by OTLP over HTTP.
+    /// The OpenTelemetry collector to which spans are exported, using OTLP over HTTP.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub otlp: Option<OtlpEndpoint>,
-    /// The share of traces that the collector gets, 0 to 100.
+    /// The percentage of traces that are exported to the collector, from 0 to 100.
     pub otlp_percent: u8,
 }
 
@@ -29,7 +30,7 @@ impl Default for MonitorOptions {
     }
 }
 
-/// The URL at which a collector takes traces.
+/// The URL at which a collector accepts traces.
 #[derive(Debug, Clone, Serialize, Deserialize, PartialEq, Eq)]
 #[serde(try_from = "String", into = "String")]
 pub struct OtlpEndpoint(Url);
@@ -37,7 +38,7 @@ pub struct OtlpEndpoint(Url);
 impl OtlpEndpoint {
     const PATH: &str = "/v1/traces";
 
-    /// The URL, with the path of traces.
+    /// The URL, including the `/v1/traces` path.
     pub fn url(&self) -> &Url {
         &self.0
     }
@@ -46,18 +47,20 @@ impl OtlpEndpoint {
 impl FromStr for OtlpEndpoint {
     type Err = String;
 
-    /// Reads a URL with or without the path of traces, or `HOST:PORT`.
+    /// Parses `HOST:PORT`, or a URL with or without the `/v1/traces` path.
     fn from_str(text: &str) -> Result<Self, String> {
         let invalid = |why: &str| format!("{why}: expected a URL such as http://localhost:4318");
         let text = text.trim();
         let whole = match (text.contains("://"), text.contains(':')) {
             (true, _) => text.to_owned(),
             (false, true) => format!("http://{text}"),
-            (false, false) => return Err(invalid("neither a scheme nor a port")),
+            (false, false) => return Err(invalid("missing scheme or port")),
         };
         let mut url = Url::parse(&whole).map_err(|error| invalid(&error.to_string()))?;
         if !["http", "https"].contains(&url.scheme()) {
-            return Err(invalid("traces are sent by OTLP over HTTP or HTTPS"));
+            return Err(invalid(
+                "unsupported scheme (traces are exported using OTLP over HTTP or HTTPS)",
+            ));
         }
         let base = url.path().trim_end_matches('/').trim_end_matches(Self::PATH).to_owned();
         url.set_path(&(base + Self::PATH));

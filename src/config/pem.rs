@@ -1,16 +1,18 @@
-//! Certificates and keys that went through an editor, a mail or a YAML file.
+//! Lenient reading of PEM certificates and keys that an editor, an email or a YAML file has
+//! reformatted.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use super::text;
 
-/// Largest file, in bytes: a system's bundle of all public authorities fits.
+/// Large enough for a system's bundle of all public CA certificates.
 const MAX_FILE: u64 = 1 << 20;
-/// Characters of a line of Base64 in the strict form of RFC 7468.
+/// The length of a Base64 line in the strict form of RFC 7468.
 const LINE: usize = 64;
 
-/// Reads a PEM file into the strict form that all parsers take. Text around its blocks is dropped.
+/// Reads a PEM file and normalizes it to the strict form that all parsers accept. Text outside of
+/// blocks is dropped.
 pub fn read(path: &Path) -> io::Result<String> {
     let text = text::read(path, MAX_FILE).map_err(|error| match error.kind() {
         ErrorKind::InvalidData => {
@@ -18,11 +20,11 @@ pub fn read(path: &Path) -> io::Result<String> {
         }
         _ => error,
     })?;
-    strict(&text).ok_or_else(|| io::Error::other("it is cut off: a line -----END is missing"))
+    strict(&text).ok_or_else(|| io::Error::other("truncated PEM file: missing -----END line"))
 }
 
 fn strict(text: &str) -> Option<String> {
-    // JSON and environment variables hold it on one line.
+    // In JSON and in environment variables, line breaks are escaped.
     let text = text.replace("\\r", "").replace("\\n", "\n");
     let text = text.lines().map(text::uncommented).collect::<Vec<_>>().join("\n");
     let mut pem = String::new();

@@ -1,5 +1,6 @@
-//! Sizes and times in TOML, for `#[serde(with = "…")]`: text with a unit, or a plain number of bytes
-//! or milliseconds. Types instead of modules, because `schemars` looks for a schema under that name.
+//! Serde adapters for sizes and durations, for use with `#[serde(with = "…")]`. They accept a
+//! string with a unit, or a plain number of bytes or milliseconds. They are types rather than
+//! modules because `schemars` looks up a schema under the same name.
 
 use std::fmt;
 use std::time::Duration;
@@ -24,7 +25,7 @@ impl SizeSetting {
     }
 
     pub fn deserialize<'de, T: TryFrom<u64>, D: Deserializer<'de>>(from: D) -> Result<T, D::Error> {
-        let expected = "a size, as in \"64MiB\", or a whole number of bytes";
+        let expected = "a size such as \"64MiB\", or a whole number of bytes";
         let bytes = from.deserialize_any(QuantityVisitor { expected, parse: parse_size })?;
         T::try_from(bytes).map_err(|_| Error::custom("the size is too large"))
     }
@@ -41,7 +42,7 @@ impl MillisSetting {
 
     pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
         from.deserialize_any(QuantityVisitor {
-            expected: "a duration, as in \"1.5s\", or a whole number of milliseconds",
+            expected: "a duration such as \"1.5s\", or a whole number of milliseconds",
             parse: |text| parse_duration(text).map(millis),
         })
     }

@@ -1,5 +1,5 @@
-//! All settings with their defaults and meanings, taken from the fields of [`NodeOptions`] and their
-//! comments: what `faasm settings` prints and `docs/settings.md` lists.
+//! The settings reference that `faasm settings` prints and `docs/settings.md` contains, derived
+//! from the fields of [`NodeOptions`] and their doc comments.
 
 use schemars::generate::SchemaSettings;
 use serde::Serialize;
@@ -10,11 +10,10 @@ use super::NodeOptions;
 /// One key of an options file.
 #[derive(Debug, Serialize)]
 pub struct SettingReference {
-    /// With its tables, as in `blobs.s3.bucket`.
+    /// The full path, such as `blobs.s3.bucket`.
     pub key: String,
-    /// Its value where a file does not name it, if it has one.
     pub default: Option<Value>,
-    /// What it does, on one line.
+    /// The description, on one line.
     pub meaning: String,
 }
 

@@ -1,40 +1,39 @@
-//! Settings of the state.
+//! Settings of the state store.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::quantity::{MillisSetting, SizeSetting};
 
-/// Settings of the state.
+/// Settings of the state store.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema, PartialEq)]
 #[serde(default, deny_unknown_fields)]
 pub struct StateOptions {
-    /// Bytes of memory that local copies of values may take on the node; 0 means a quarter of the
-    /// machine's.
+    /// The maximum memory for cached values on the node; 0 means a quarter of the machine's memory.
     #[serde(with = "SizeSetting")]
     pub memory_bytes: u64,
-    /// Bytes of memory that one user's local copies may take; 0 means half of `memory_bytes`.
+    /// The maximum memory for one user's cached values; 0 means half of `memory_bytes`.
     #[serde(with = "SizeSetting")]
     pub user_memory_bytes: u64,
-    /// Bytes that one user's values may take in the cluster: 1 KiB for each value, and 4 KiB for each
-    /// of its chunks that has bytes, each counted once, not for each replica. Pushes and uploads that
-    /// are not finished may take as much again. Past it writes fail with `FAASM_EQUOTA`. Nodes hear
-    /// from each other once a second what users have: writes through many nodes at once may go past
-    /// it by what they write in that time. Set it to the same on all nodes.
+    /// The cluster-wide storage quota of each user. A value counts as 1 KiB plus 4 KiB for each
+    /// non-empty chunk, regardless of the number of replicas. Unfinished pushes and uploads may use
+    /// the same amount again. Writes beyond the quota fail with `FAASM_EQUOTA`. Nodes exchange
+    /// usage once a second, so concurrent writes through several nodes can exceed the quota by what
+    /// they write in that time. Set it to the same value on all nodes.
     #[serde(with = "SizeSetting")]
     pub user_bytes: u64,
-    /// Bytes of its disk that the state leaves free; past it writes are refused, and half of it is
-    /// for what frees space.
+    /// The disk space that the state store leaves free. When the reserve is reached, writes are
+    /// rejected; operations that free space may use half of it.
     #[serde(with = "SizeSetting")]
     pub reserve_bytes: u64,
-    /// Size of the log at which values are made durable and the log is compacted. Lower makes
-    /// starts quicker and writes more.
+    /// The size of the write-ahead log at which values are flushed to disk and the log is
+    /// compacted. A lower value shortens restarts, but writes more to disk.
     #[serde(with = "SizeSetting")]
     pub log_bytes: u64,
-    /// Threads that look for what changed in local copies.
+    /// The number of threads that scan cached values for changes.
     pub threads: usize,
-    /// How long a function's operation waits for an owner that can answer. It
-    /// should outlast the 5 to 8 s in which another node takes a lost owner's shards over.
+    /// How long a function's state operation waits for the shard's primary to become available. It
+    /// should exceed the 5 to 8 s that a failover takes.
     #[serde(with = "MillisSetting")]
     pub patience_ms: u64,
 }

@@ -1,5 +1,5 @@
-//! Text files as editors, Windows and PowerShell save them. Every file that a person writes for faasm
-//! is read here.
+//! Reads text files in the encodings and line endings that editors, Windows and PowerShell produce.
+//! All files that users write by hand are read through this module.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use super::units::format_size;
 
 const BOM: char = '\u{feff}';
-/// Ctrl-Z, with which `copy` on Windows ends a file.
+/// Ctrl-Z, which `copy` on Windows appends to a file.
 const END_OF_FILE: char = '\u{1a}';
 
 /// Reads a file or a pipe of at most `limit` bytes, in UTF-8, UTF-16 or UTF-32. The text has no byte
@@ -19,13 +19,13 @@ pub fn read(path: &Path, limit: u64) -> io::Result<String> {
     let mut bytes = Vec::new();
     File::open(path)?.take(limit.saturating_add(1)).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > limit {
-        let why = format!("larger than the {} that such a file may have", format_size(limit));
+        let why = format!("file exceeds the size limit of {}", format_size(limit));
         return Err(io::Error::new(ErrorKind::FileTooLarge, why));
     }
     decode(&bytes).map_err(|why| io::Error::new(ErrorKind::InvalidData, why))
 }
 
-/// A line without its comment, which begins with a `#` at the start of a word.
+/// Strips the comment from a line. A comment starts with a `#` at the beginning of a word.
 pub fn uncommented(line: &str) -> &str {
     let mut before = line.match_indices('#').map(|(at, _)| &line[..at]);
     before
@@ -34,10 +34,12 @@ pub fn uncommented(line: &str) -> &str {
         .trim()
 }
 
-/// TOML that was copied from a web page has no-break spaces, which TOML allows only in strings.
+/// Parses TOML, tolerating no-break spaces outside of strings, as found in text copied from a web
+/// page.
 pub fn parse_toml<T: DeserializeOwned>(text: &str) -> Result<T, toml::de::Error> {
     toml::from_str(text).or_else(|_| {
-        // Two spaces have the length of one such, so that errors keep their places.
+        // Two spaces have the same length in bytes as a no-break space, so error positions stay
+        // valid.
         let spaced = |line: &str| {
             let (key, value) = line.split_at(line.find(['"', '\'']).unwrap_or(line.len()));
             key.replace('\u{a0}', "  ") + value
@@ -47,7 +49,8 @@ pub fn parse_toml<T: DeserializeOwned>(text: &str) -> Result<T, toml::de::Error>
 }
 
 fn decode(bytes: &[u8]) -> Result<String, String> {
-    // Without a mark, the zero bytes of the first character tell: these files begin with ASCII.
+    // Without a BOM, the zero bytes of the first character identify the encoding, because these
+    // files start with an ASCII character.
     let text = match bytes {
         [0xff, 0xfe, 0, 0, ..] | [1..=127, 0, 0, 0, ..] => utf32(bytes, u32::from_le_bytes),
         [0, 0, 0xfe, 0xff, ..] | [0, 0, 0, 1..=127, ..] => utf32(bytes, u32::from_be_bytes),
@@ -56,13 +59,13 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
         _ => Some(String::from_utf8_lossy(bytes).into_owned()),
     };
     let text = text.filter(|text| !text.contains('\0'));
-    let text = text.ok_or("this is not text, or it mixes encodings: save it as UTF-8 text")?;
-    // Files that were joined have marks in their middle.
+    let text = text.ok_or("file is not text, or mixes encodings; save it as UTF-8")?;
+    // Concatenated files have BOMs in the middle.
     let text = text.trim_end_matches(END_OF_FILE).replace(BOM, "");
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
-    // A code page cannot be guessed, but in a comment it does not matter.
+    // A legacy code page cannot be detected, but is harmless within comments.
     match text.lines().position(|line| uncommented(line).contains(char::REPLACEMENT_CHARACTER)) {
-        Some(at) => Err(format!("line {} is not UTF-8: save the file as UTF-8", at + 1)),
+        Some(at) => Err(format!("line {} is not valid UTF-8; save the file as UTF-8", at + 1)),
         None => Ok(text),
     }
 }

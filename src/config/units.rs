@@ -1,23 +1,22 @@
-//! Sizes and durations as people write them: `64MiB`, `64m`, `1.5s`, `1h30m`. Flags, TOML files and
-//! HTTP queries are all read here.
+//! Parsing and formatting of human-readable sizes and durations: `64MiB`, `64m`, `1.5s`, `1h30m`.
+//! Used for flags, TOML files and HTTP queries.
 
 use std::time::Duration;
 
-/// Text that is not a size or not a duration.
+/// The invalid text, and the reason.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UnitError {
-    /// Not a size.
-    #[error("invalid size `{0}`: {1}; write bytes, or a number with KiB, MiB or GiB, as in 64MiB")]
+    #[error("invalid size `{0}`: {1}; use bytes, or a number with KiB, MiB or GiB, such as 64MiB")]
     Size(String, &'static str),
-    /// Not a duration.
     #[error(
-        "invalid duration `{0}`: {1}; write numbers with ms, s, m or h, as in 500ms or 10s; 1.5s, 1h30m and 7d work too"
+        "invalid duration `{0}`: {1}; use a number with ms, s, m or h, such as 500ms or 10s; \
+         1.5s, 1h30m and 7d are also valid"
     )]
     Duration(String, &'static str),
 }
 
-/// Names of 1,024 bytes and of its powers. `MB` means `MiB`, as for Docker and the JVM: memory comes
-/// in pages, and all limits are powers of two.
+/// Unit prefixes, indexed by the power of 1,024. `MB` means `MiB`, as in Docker and the JVM: memory
+/// is allocated in pages, and all limits are powers of two.
 const POWERS: [&[&str]; 6] = [
     &[""],
     &["k", "ki", "kilo", "kibi"],
@@ -40,17 +39,17 @@ const TIMES: [(u128, &[&str]); 8] = [
     (604_800 * SECOND, &["w", "week", "weeks"]),
 ];
 
-const TOO_LARGE: &str = "it is too large";
+const TOO_LARGE: &str = "the value is too large";
 const UNKNOWN_UNIT: &str = "the unit is unknown";
 
-/// Reads a size in bytes: `65536`, `64KiB`, `64 mb`, `1.5G`. A part of a byte counts as a whole one.
+/// Parses a size in bytes: `65536`, `64KiB`, `64 mb`, `1.5G`. Fractions of a byte are rounded up.
 pub fn parse_size(text: &str) -> Result<u64, UnitError> {
     bytes(&text.trim().to_lowercase()).map_err(|why| UnitError::Size(shortened(text), why))
 }
 
-/// Reads a duration: `500ms`, `1.5 s`, `1h30m`, `2 days`, `01:30:00`. Only 0 needs no unit.
+/// Parses a duration: `500ms`, `1.5 s`, `1h30m`, `2 days`, `01:30:00`. Only 0 may omit the unit.
 pub fn parse_duration(text: &str) -> Result<Duration, UnitError> {
-    // Durations travel as milliseconds in 64 bits.
+    // Durations are transmitted as 64-bit milliseconds.
     let duration = |nanos: u128| {
         let millis = u64::try_from(nanos / 1_000_000).map_err(|_| TOO_LARGE)?;
         Ok(Duration::from_millis(millis) + Duration::from_nanos((nanos % 1_000_000) as u64))
@@ -58,13 +57,14 @@ pub fn parse_duration(text: &str) -> Result<Duration, UnitError> {
     nanos(text.trim()).and_then(duration).map_err(|why| UnitError::Duration(shortened(text), why))
 }
 
-/// A size in the largest unit that divides it: what [`parse_size`] reads back.
+/// Formats a size in the largest unit that divides it, so that [`parse_size`] restores it exactly.
 pub fn format_size(bytes: u64) -> String {
     let units = [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
     in_largest(bytes, &units, "B")
 }
 
-/// Milliseconds in the largest unit that divides them: what [`parse_duration`] reads back.
+/// Formats milliseconds in the largest unit that divides them, so that [`parse_duration`] restores
+/// them exactly.
 pub fn format_millis(ms: u64) -> String {
     in_largest(ms, &[("h", 3_600_000), ("m", 60_000), ("s", 1000)], "ms")
 }
@@ -81,7 +81,7 @@ fn bytes(text: &str) -> Result<u64, &'static str> {
     let power = POWERS.iter().position(|names| names.contains(&prefix.unwrap_or(unit)));
     let power = power.ok_or(UNKNOWN_UNIT)?;
     if power == 0 && number.contains('.') {
-        return Err("a number of bytes has no point");
+        return Err("a number of bytes cannot have a decimal point");
     }
     u64::try_from(scaled(number, 1 << (10 * power))?).map_err(|_| TOO_LARGE)
 }
@@ -91,10 +91,10 @@ fn nanos(text: &str) -> Result<u128, &'static str> {
         ["0"] => return Ok(0),
         [_] => {}
         [hours, minutes, seconds] => return nanos(&format!("{hours}h{minutes}m{seconds}s")),
-        _ => return Err("with colons it needs hours, minutes and seconds"),
+        _ => return Err("the form with colons requires hours, minutes and seconds"),
     }
     if split_number(text)?.1 == "M" {
-        return Err("M may mean minutes or months");
+        return Err("M is ambiguous (minutes or months)");
     }
     let text = text.to_lowercase();
     let (mut rest, mut sum, mut before) = (text.as_str(), 0_u128, u128::MAX);
@@ -106,7 +106,7 @@ fn nanos(text: &str) -> Result<u128, &'static str> {
         let why = if unit.is_empty() { "a unit is missing" } else { UNKNOWN_UNIT };
         let (factor, _) = *known.ok_or(why)?;
         if factor >= before {
-            return Err("units must go from the largest to the smallest");
+            return Err("units must be ordered from largest to smallest");
         }
         before = factor;
         sum = sum.checked_add(scaled(number, factor)?).ok_or(TOO_LARGE)?;
@@ -115,24 +115,24 @@ fn nanos(text: &str) -> Result<u128, &'static str> {
     Ok(sum)
 }
 
-/// The number at the start of `text`, and what follows it.
+/// Splits `text` into its leading number and the rest.
 fn split_number(text: &str) -> Result<(&str, &str), &'static str> {
     let end = text.find(|c: char| !c.is_ascii_digit() && !"._,".contains(c));
     let (number, rest) = text.split_at(end.unwrap_or(text.len()));
     if text.starts_with('-') {
-        Err("it is negative")
+        Err("the value is negative")
     } else if !number.contains(|c: char| c.is_ascii_digit()) {
         Err("a number is missing")
     } else if number.contains(',') {
-        Err("a comma may mean decimals or thousands")
+        Err("a comma is ambiguous (decimal or thousands separator)")
     } else if number.matches('.').count() > 1 {
-        Err("a number has at most one point")
+        Err("the number has more than one decimal point")
     } else {
         Ok((number, rest.trim_start()))
     }
 }
 
-/// A decimal number times `factor`, exactly. Rounded up, because 0 often means "no limit".
+/// Multiplies a decimal number by `factor`. Rounds up, because 0 often means "no limit".
 fn scaled(number: &str, factor: u128) -> Result<u128, &'static str> {
     let number = number.replace('_', "");
     let (whole, fraction) = number.split_once('.').unwrap_or((&number, ""));
@@ -141,10 +141,10 @@ fn scaled(number: &str, factor: u128) -> Result<u128, &'static str> {
         let divisor = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
         Some(digits.checked_mul(factor)?.div_ceil(divisor))
     };
-    exact().ok_or("it has too many digits")
+    exact().ok_or("the number has too many digits")
 }
 
-/// What is quoted in an error: never a whole hostile text.
+/// Truncates untrusted input for quoting in an error.
 fn shortened(text: &str) -> String {
     text.chars().take(40).collect()
 }

@@ -32,8 +32,8 @@ fn other_text_is_refused_with_its_cause() {
         ("MiB", "number is missing"),
         ("-1", "negative"),
         ("1,5G", "comma"),
-        ("65.536", "no point"),
-        ("1.000.000", "one point"),
+        ("65.536", "cannot have a decimal point"),
+        ("1.000.000", "more than one decimal point"),
         ("64Mbit", "unit is unknown"),
         ("99999999999GiB", "too large"),
     ] {

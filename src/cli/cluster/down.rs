@@ -14,36 +14,36 @@ use crate::cli::table::{TextTable, or_dash};
 use crate::cli::{GlobalArgs, out};
 use crate::id::NodeId;
 
-/// Time to stop before a node is killed: what it takes by its own bounds, and some.
+/// How long a node gets to stop before it is killed: its own shutdown limit plus a margin.
 const GRACE: Duration =
     STOP_GRACE.saturating_add(STOP_MARGIN).saturating_add(Duration::from_secs(2));
-/// Time for a killed process to be gone.
+/// How long to wait for a killed process to exit.
 const KILLED: Duration = Duration::from_secs(5);
 
-/// How a node ended.
+/// The outcome of stopping a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum NodeEnd {
-    /// It did not run.
+    /// It was not running.
     Down,
-    /// It stopped when told.
+    /// It exited after SIGTERM.
     Stopped,
-    /// It had to be killed.
+    /// It required SIGKILL.
     Killed,
-    /// It is still there.
+    /// It did not exit even after SIGKILL.
     Stuck,
-    /// It runs on, since `faasm cluster up` did not start it.
+    /// It is still running, because `faasm cluster up` did not start it.
     Foreign,
 }
 
 impl NodeEnd {
     fn name(self) -> &'static str {
         match self {
-            Self::Down => "was down",
+            Self::Down => "not running",
             Self::Stopped => "stopped",
             Self::Killed => "killed",
-            Self::Stuck => "cannot be killed",
-            Self::Foreign => "still runs",
+            Self::Stuck => "failed to kill",
+            Self::Foreign => "still running",
         }
     }
 }
@@ -55,7 +55,7 @@ struct DownView {
     end: NodeEnd,
 }
 
-/// Stops all nodes. Their data stays.
+/// Stops all nodes and keeps their data.
 pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> Result<(), CliError> {
     let config = layout.load()?;
     let _lock = layout.lock()?;
@@ -64,7 +64,7 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> Result<(), CliErr
         .iter()
         .map(|id| StartedProcess::read(&layout.pid(*id)).and_then(|process| process.running()))
         .collect();
-    let progress = Progress::step("stopping the nodes; calls that run get 10 s to end");
+    let progress = Progress::step("stopping the nodes; running calls have 10 s to complete");
     let mut ends = stop(&running, GRACE);
     for (node, end) in config.nodes.iter().zip(&mut ends) {
         if *end == NodeEnd::Down && status::look(layout, &config, node, None).up {
@@ -81,20 +81,24 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> Result<(), CliErr
         views.push(DownView { node: id.to_string(), pid, end });
     }
     let dir = layout.root().display();
-    out::report(globals, &views, format!("{}\n\nThe data stays in {dir}.", table(&views)))?;
+    out::report(globals, &views, format!("{}\n\nThe data remains in {dir}.", table(&views)))?;
     if let Some(view) = views.iter().find(|view| view.end == NodeEnd::Foreign) {
         return Err(CliError::local(format!(
-            "{} was not started by `faasm cluster`: stop its `faasm node` where it runs",
+            "node {} was not started by `faasm cluster`; stop its `faasm node` process \
+             directly",
             view.node
         )));
     }
     match views.iter().find(|view| view.end == NodeEnd::Stuck) {
         None => Ok(()),
-        Some(view) => Err(CliError::local(format!("{} does not end", view.node))),
+        Some(view) => {
+            Err(CliError::local(format!("node {} did not exit after SIGKILL", view.node)))
+        }
     }
 }
 
-/// Ends processes, all at once: asked first, killed after `grace`. How each ended.
+/// Sends SIGTERM to all processes, then SIGKILL to those that are still running after `grace`.
+/// Returns the outcome for each.
 pub fn stop(running: &[Option<RunningProcess>], grace: Duration) -> Vec<NodeEnd> {
     running.iter().flatten().for_each(RunningProcess::terminate);
     let deadline = Instant::now() + grace;
@@ -130,7 +134,7 @@ pub fn forget(layout: &ClusterDirectory, id: NodeId) -> Result<(), CliError> {
 }
 
 fn table(views: &[DownView]) -> TextTable {
-    let mut table = TextTable::new(&["NODE", "PID", "END"]);
+    let mut table = TextTable::new(&["NODE", "PID", "RESULT"]);
     for view in views {
         table.row([view.node.clone(), or_dash(view.pid), view.end.name().to_owned()]);
     }
@@ -146,7 +150,7 @@ mod tests {
     fn start(script: &str) -> (Child, Option<RunningProcess>) {
         let mut child =
             Command::new("sh").args(["-c", script]).stdout(Stdio::piped()).spawn().unwrap();
-        // Its first byte says that it runs, and has set what it sets.
+        // The first byte shows that the script is running and has installed its traps.
         let mut out = child.stdout.take().unwrap();
         std::io::Read::read_exact(&mut out, &mut [0]).unwrap();
         let running = StartedProcess::of(child.id()).unwrap().running();

@@ -1,4 +1,4 @@
-//! SIGINT and SIGTERM while a command works: it ends by itself, and leaves nothing behind.
+//! Catches SIGINT and SIGTERM, so that a command can clean up before it exits.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
@@ -7,15 +7,15 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::cli::exit::CliError;
 
-/// Hears the signals from its making on.
+/// Receives the signals that arrive after its creation.
 pub struct InterruptSignal {
     heard: Receiver<()>,
 }
 
 impl InterruptSignal {
-    /// Begins to hear them, in a thread that ends with the process.
+    /// Installs the handlers. The listening thread is never joined.
     pub fn watch() -> Result<Self, CliError> {
-        let failed = |error| CliError::local(format!("signals cannot be heard: {error}"));
+        let failed = |error| CliError::local(format!("failed to install signal handlers: {error}"));
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
         let (mut terminate, mut interrupt) = {
@@ -31,13 +31,13 @@ impl InterruptSignal {
                     _ = interrupt.recv() => {}
                 }
             });
-            // Nobody listens once the command is done.
+            // The receiver is gone once the command has finished.
             let _told = tell.send(()).is_ok();
         });
         Ok(Self { heard })
     }
 
-    /// Waits for a signal, at most `time`; whether one came.
+    /// Waits up to `time` for a signal, and returns whether one arrived.
     pub fn wait(&self, time: Duration) -> bool {
         !matches!(self.heard.recv_timeout(time), Err(RecvTimeoutError::Timeout))
     }

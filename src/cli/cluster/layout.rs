@@ -1,16 +1,16 @@
-//! Where things are in a local cluster's directory.
+//! The layout of a local cluster's data directory.
 //!
 //! ```text
-//! D/cluster.toml      what the cluster is, with its id and addresses
-//! D/options.toml      settings of the components, if `up --options` gave some
-//! D/admin.token       the first admin's token, for the owner of the directory
-//! D/ca/               the authority
+//! D/cluster.toml      the cluster's id and addresses
+//! D/options.toml      node settings, if `up --options` was used
+//! D/admin.token       the initial admin token, readable only by the owner
+//! D/ca/               the certificate authority
 //! D/n1/               n1's data directory
 //! D/n1/certs/         its certificate and key
 //! D/n1/node.log       its log
-//! D/n1/node.pid       its process
-//! D/n1/removed        is there once the cluster has removed it
-//! D/lock              held while a command changes the cluster
+//! D/n1/node.pid       its pid file
+//! D/n1/removed        exists once n1 has been removed from the cluster
+//! D/lock              locked while a command modifies the cluster
 //! ```
 
 use std::ffi::OsString;
@@ -25,7 +25,7 @@ use crate::cli::node::REMOVED;
 use crate::config::{ClusterConfig, NodeAddress, NodeOptions, certs_dir};
 use crate::id::NodeId;
 
-/// What may be there before the cluster's file is.
+/// The entries that an interrupted `cluster up` can leave behind before it writes `cluster.toml`.
 const UNFINISHED: [&str; 7] =
     ["ca", "lock", "options.toml", "options.part", "cluster.part", "admin.token", "admin.new"];
 
@@ -35,7 +35,7 @@ pub struct ClusterDirectory {
     root: PathBuf,
 }
 
-/// Which directory a local cluster has: as given, from `FAASM_DATA_DIR`, or below `HOME`.
+/// Chooses the data directory: the argument, else `FAASM_DATA_DIR`, else a default under `HOME`.
 pub fn data_dir(
     given: Option<PathBuf>,
     variable: Option<OsString>,
@@ -47,32 +47,26 @@ pub fn data_dir(
 }
 
 impl ClusterDirectory {
-    /// The cluster in this directory.
     pub fn new(root: &Path) -> Self {
         Self { root: root.to_owned() }
     }
 
-    /// The directory itself.
     pub fn root(&self) -> &Path {
         &self.root
     }
 
-    /// What the cluster is.
     pub fn config(&self) -> PathBuf {
         self.root.join("cluster.toml")
     }
 
-    /// Settings of the components.
     pub fn options(&self) -> PathBuf {
         self.root.join("options.toml")
     }
 
-    /// The authority.
     pub fn ca(&self) -> PathBuf {
         self.root.join("ca")
     }
 
-    /// The token of the first admin, for the owner of this directory.
     pub fn admin_token(&self) -> PathBuf {
         self.root.join("admin.token")
     }
@@ -89,56 +83,56 @@ impl ClusterDirectory {
         self.root.join(node.to_string())
     }
 
-    /// Whether the directory holds a whole cluster, with a directory for each node.
+    /// Whether the directory holds a cluster that `faasm cluster up` created.
     pub fn is_made_by_up(&self) -> bool {
         self.config().exists() && self.root.join("lock").exists() && self.ca().exists()
     }
 
-    /// Whether the cluster has removed a node, as it heard itself.
+    /// Whether the node has recorded its removal from the cluster.
     pub fn is_removed(&self, node: NodeId) -> bool {
         self.node(node).join(REMOVED).exists()
     }
 
-    /// A node's certificate and key.
     pub fn certs(&self, node: NodeId) -> PathBuf {
         certs_dir(&self.node(node))
     }
 
-    /// A node's log.
     pub fn log(&self, node: NodeId) -> PathBuf {
         self.node(node).join("node.log")
     }
 
-    /// A node's process.
     pub fn pid(&self, node: NodeId) -> PathBuf {
         self.node(node).join("node.pid")
     }
 
-    /// The cluster's file, read and checked; an error that says what to do when there is none.
+    /// Reads and validates the cluster file.
     pub fn load(&self) -> Result<ClusterConfig, CliError> {
         if !self.config().exists() {
             let dir = self.root.display();
             return Err(CliError::local(format!(
-                "there is no cluster in {dir}: `faasm cluster up --data-dir {}` makes one",
+                "no cluster found in {dir}; create one with `faasm cluster up --data-dir {}`",
                 quote(&self.root)
             )));
         }
         ClusterConfig::load(&self.config()).map_err(|error| CliError::local(error.to_string()))
     }
 
-    /// Takes the cluster for a command that changes it; dropping the file gives it back.
+    /// Locks the cluster against other modifying commands until the returned file is dropped.
     pub fn lock(&self) -> Result<File, CliError> {
         let path = self.root.join("lock");
         let file = File::options().create(true).append(true).open(&path);
         let file = file.map_err(|error| CliError::file(&path, &error))?;
         flock(&file, FlockOperation::NonBlockingLockExclusive).map_err(|_| {
             let dir = self.root.display();
-            CliError::local(format!("another `faasm cluster` command works in {dir}: let it end"))
+            CliError::local(format!(
+                "another `faasm cluster` command is running in {dir}; wait for it to finish"
+            ))
         })?;
         Ok(file)
     }
 
-    /// Whether the directory holds anything but what a command that was broken off left there.
+    /// Whether the directory holds anything other than the leftovers of an interrupted
+    /// `cluster up`.
     pub fn has_strangers(&self) -> Result<bool, CliError> {
         let failed = |error| CliError::file(&self.root, &error);
         for entry in std::fs::read_dir(&self.root).map_err(failed)? {

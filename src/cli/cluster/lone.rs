@@ -1,5 +1,6 @@
-//! `faasm cluster` in the directory of one node that `faasm node` runs. A shell or systemd looks after
-//! that process, so it is shown, but neither started nor stopped.
+//! `faasm cluster` in the data directory of a standalone node, which was started with `faasm node`.
+//! A shell or systemd manages that process, so the command shows its status but never starts or
+//! stops it.
 
 use super::layout::ClusterDirectory;
 use super::process::RunningProcess;
@@ -11,16 +12,16 @@ use crate::cli::{GlobalArgs, out};
 use crate::config::ClusterConfig;
 use crate::id::NodeId;
 
-/// The node that a directory belongs to.
+/// The node that owns a data directory.
 pub struct LoneNode<'a> {
     layout: &'a ClusterDirectory,
-    /// Unknown if the node gets its cluster from `--config`.
+    /// `None` if the node reads its cluster definition from `--config`.
     member: Option<(ClusterConfig, NodeId)>,
     pid: Option<i32>,
 }
 
 impl<'a> LoneNode<'a> {
-    /// `None` if the directory is not a node's.
+    /// Returns `None` if this is not the data directory of a node.
     pub fn find(layout: &'a ClusterDirectory) -> Result<Option<Self>, CliError> {
         let member = NodeDirectory::new(layout.root()).load()?;
         if member.is_none() && !crate::node::has_started(layout.root()) {
@@ -30,46 +31,47 @@ impl<'a> LoneNode<'a> {
         Ok(Some(Self { layout, member, pid }))
     }
 
-    /// Shows how the node is; an error unless it is ready.
+    /// Prints the node's status, and fails unless it is ready.
     pub fn status(&self, globals: &GlobalArgs) -> Result<(), CliError> {
         let known = self.member.as_ref().and_then(|(config, id)| Some((config, config.node(*id)?)));
         let Some((config, address)) = known else { return Err(CliError::local(self.describe())) };
         let node = status::look(self.layout, config, address, self.pid);
         status::print(globals, self.layout, config, std::slice::from_ref(&node))?;
         if !node.ready {
-            let message = format!("the node is not ready. {}", self.describe());
+            let message = format!("the node is not ready: {}", self.describe());
             return Err(CliError::new(ExitCodes::Unreachable, message));
         }
         out::note(format_args!("faasm: {}; `faasm nodes` lists all nodes", self.describe()));
         Ok(())
     }
 
-    /// What the directory is, and how its node is started or stopped.
+    /// Explains what the directory is, and how to start or stop its node.
     pub fn describe(&self) -> String {
         let root = self.layout.root();
         let above =
             root.canonicalize().ok().and_then(|root| root.parent().map(ClusterDirectory::new));
         if let Some(above) = above.filter(|above| self.member.is_none() && above.is_made_by_up()) {
             return format!(
-                "{} belongs to one node of a local cluster: see `faasm cluster status --data-dir {}`",
+                "{} belongs to one node of a local cluster; run `faasm cluster status \
+                 --data-dir {}`",
                 root.display(),
                 quote(above.root())
             );
         }
         let how = match self.pid {
             Some(pid) => format!(
-                "It runs as process {pid}: `kill {pid}` stops it, or `systemctl stop faasm` if it is \
-                 the service"
+                "It is running as process {pid}; stop it with `kill {pid}`, or with `systemctl \
+                 stop faasm` if it runs as a service"
             ),
             None => format!(
-                "No process of it is found: `faasm node --data-dir {}{}` starts it",
+                "No running process was found; start it with `faasm node --data-dir {}{}`",
                 quote(root),
                 if self.member.is_some() { "" } else { " --config FILE --id N" }
             ),
         };
         format!(
-            "{} belongs to one node that `faasm node` runs; `faasm cluster` neither starts nor stops \
-             it. {how}",
+            "{} belongs to a standalone node (`faasm node`), which `faasm cluster` does not \
+             start or stop. {how}",
             root.display()
         )
     }

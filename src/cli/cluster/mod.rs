@@ -1,12 +1,12 @@
-//! `faasm cluster`: a cluster on this machine, each node a process of its own.
+//! `faasm cluster`: manages a local cluster, in which each node is a separate process.
 //!
-//! | file | what it decides |
+//! | file | responsibility |
 //! |---|---|
-//! | [`layout`] | where things are in the data directory |
-//! | [`lone`] | what is said in the directory of a single node |
-//! | [`make`] | a new cluster: addresses, authority, cluster file |
-//! | [`process`] | whether a process is the one that was started |
-//! | [`taken`] | who has the addresses of a node |
+//! | [`layout`] | paths in the cluster's data directory |
+//! | [`lone`] | the behavior in the data directory of a standalone node |
+//! | [`make`] | creating a cluster: addresses, CA, cluster file |
+//! | [`process`] | identifying processes despite pid reuse |
+//! | [`taken`] | finding the process that occupies a node's address |
 //! | [`up`], [`down`], [`status`] | the commands |
 
 mod down;
@@ -38,9 +38,9 @@ pub struct ClusterArgs {
 
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {
-    /// Start the nodes that do not run; make the cluster first if there is none.
+    /// Start the nodes that are not running, creating the cluster if necessary.
     Up(up::UpArgs),
-    /// Stop all nodes; their data stays.
+    /// Stop all nodes and keep their data.
     #[command(after_help = "\
 Example:
   faasm cluster down")]
@@ -50,11 +50,10 @@ Example:
 Example:
   faasm cluster status --json
 
-The exit code is 0 when all nodes are ready, else 121.")]
+The exit code is 0 if all nodes are ready, and 121 otherwise.")]
     Status,
 }
 
-/// Runs `faasm cluster`.
 pub fn run(globals: &GlobalArgs, args: ClusterArgs) -> Result<(), CliError> {
     let named = named::resolve(globals)?;
     let layout = layout::ClusterDirectory::new(&client::data_dir(&named)?);
@@ -62,12 +61,14 @@ pub fn run(globals: &GlobalArgs, args: ClusterArgs) -> Result<(), CliError> {
         let local = layout.root().display();
         if globals.cluster.as_ref().is_some_and(|typed| typed != url) {
             let message = format!(
-                "`faasm cluster` is for clusters on this machine; `faasm nodes` shows {url}"
+                "`faasm cluster` only manages clusters on this machine; use `faasm nodes` for \
+                 {url}"
             );
             return Err(CliError::new(ExitCodes::Usage, message));
         }
         out::note(format_args!(
-            "faasm: warning: this is the cluster in {local}; other commands go to {url}"
+            "faasm: warning: this command applies to the cluster in {local}; other commands use \
+             {url}"
         ));
     }
     if let Some(node) = lone::LoneNode::find(&layout)? {

@@ -1,5 +1,5 @@
-//! Processes by more than their number: a pid is given to another process once its own has ended,
-//! so a pid file also has the start time and the boot, and signals go through a pidfd.
+//! Process identity that is safe against pid reuse: a pid file also records the start time and the
+//! boot id, and signals are sent through a pidfd.
 
 use std::os::fd::OwnedFd;
 use std::path::Path;
@@ -11,31 +11,31 @@ use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use super::make::write_whole;
 use crate::cli::exit::CliError;
 
-/// A process that was started.
+/// The identity of a process, which may have exited since.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StartedProcess {
     pid: i32,
-    /// In clock ticks since the boot.
+    /// In clock ticks since boot.
     start: u64,
     boot: String,
 }
 
-/// A process that was found to run, held so that it cannot be mistaken for another.
+/// A handle to a process that was found running. The pidfd cannot refer to any other process.
 #[derive(Debug)]
 pub struct RunningProcess {
-    /// Its number, for people.
+    /// For display only.
     pub pid: i32,
     fd: OwnedFd,
 }
 
 impl StartedProcess {
-    /// The process that has this number now; none if it has ended.
+    /// Identifies the process that currently has this pid; `None` if it has exited.
     pub fn of(pid: u32) -> Option<Self> {
         let pid = i32::try_from(pid).ok()?;
         Some(Self { pid, start: start_time(pid)?, boot: boot()? })
     }
 
-    /// Reads a pid file; none when there is none, or none that can be read.
+    /// Reads a pid file; `None` if it is missing or malformed.
     pub fn read(path: &Path) -> Option<Self> {
         let text = std::fs::read_to_string(path).ok()?;
         let mut words = text.split_whitespace();
@@ -50,12 +50,12 @@ impl StartedProcess {
         write_whole(path, line.as_bytes())
     }
 
-    /// Waits until nothing of this process is left, at most until `deadline`; whether that is so.
-    /// One that was killed keeps its ports a little longer than it runs: until its last thread has
-    /// ended, and its memory is gone.
+    /// Waits until the process has released its resources, and returns whether it did so before
+    /// `deadline`. A killed process keeps its ports until its last thread has exited and its memory
+    /// is unmapped, which is later than it appears to stop running.
     pub fn wait_gone(&self, deadline: Instant) -> bool {
         let fd = Pid::from_raw(self.pid).and_then(|pid| pidfd_open(pid, PidfdFlags::empty()).ok());
-        // Looked at after the pidfd was taken, as below.
+        // Checked after opening the pidfd, as in `running`.
         let same = stat(self.pid).is_some_and(|stat| stat.start == self.start)
             && boot().as_ref() == Some(&self.boot);
         match fd {
@@ -64,24 +64,24 @@ impl StartedProcess {
         }
     }
 
-    /// This very process, if it still runs.
+    /// Opens a handle to the process if it is still running.
     pub fn running(&self) -> Option<RunningProcess> {
         let fd = pidfd_open(Pid::from_raw(self.pid)?, PidfdFlags::empty()).ok()?;
-        // Looked at after the pidfd was taken: what it names now, it names for ever.
+        // Checked after opening the pidfd, which refers to the same process from then on.
         let same = start_time(self.pid) == Some(self.start) && boot().as_ref() == Some(&self.boot);
         same.then_some(RunningProcess { pid: self.pid, fd })
     }
 }
 
 impl RunningProcess {
-    /// The `faasm node` whose data directory this is, whoever started it.
+    /// Finds the `faasm node` process that uses this data directory, regardless of who started it.
     pub fn node_in(dir: &Path) -> Option<Self> {
         let dir = dir.canonicalize().ok()?;
         std::fs::read_dir("/proc").ok()?.flatten().find_map(|entry| {
             let process = StartedProcess::of(entry.file_name().to_str()?.parse().ok()?)?;
             let line = std::fs::read(entry.path().join("cmdline")).ok()?;
             line.split(|byte| *byte == 0).find(|word| word == b"node")?;
-            // Unlike a `sudo` or a `timeout` around it, the node has its Raft log open.
+            // Unlike a wrapper such as `sudo` or `timeout`, the node has its Raft log open.
             let files = std::fs::read_dir(entry.path().join("fd")).ok()?.flatten();
             let mut paths = files.filter_map(|file| std::fs::read_link(file.path()).ok());
             paths.find(|path| path.parent().is_some_and(|up| up != dir && up.starts_with(&dir)))?;
@@ -89,22 +89,22 @@ impl RunningProcess {
         })
     }
 
-    /// Asks it to end.
+    /// Sends SIGTERM.
     pub fn terminate(&self) {
         self.send(Signal::TERM);
     }
 
-    /// Ends it.
+    /// Sends SIGKILL.
     pub fn kill(&self) {
         self.send(Signal::KILL);
     }
 
     fn send(&self, signal: Signal) {
-        // The only error is that it has ended already, which is what was wanted.
+        // This fails only if the process has already exited.
         let _sent = pidfd_send_signal(&self.fd, signal).is_ok();
     }
 
-    /// Waits for its end, at most until `deadline`; whether it has ended.
+    /// Waits for the process to exit, and returns whether it did so before `deadline`.
     pub fn wait_until(&self, deadline: Instant) -> bool {
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -125,16 +125,16 @@ fn timespec(time: Duration) -> Timespec {
     }
 }
 
-/// What `/proc/PID/stat` tells.
+/// The relevant fields of `/proc/PID/stat`.
 #[derive(Debug, PartialEq, Eq)]
 struct ProcessStat {
-    /// Whether its first thread has ended, be it that nobody has taken note of that yet.
+    /// Whether the main thread has exited, even if it has not been reaped yet.
     ended: bool,
-    /// In clock ticks since the boot.
+    /// In clock ticks since boot.
     start: u64,
 }
 
-/// When a process started; none if it has ended, also if nobody has taken note of that yet.
+/// The start time of a process; `None` if it has exited, including zombies.
 fn start_time(pid: i32) -> Option<u64> {
     stat(pid).filter(|stat| !stat.ended).map(|stat| stat.start)
 }
@@ -143,11 +143,11 @@ fn stat(pid: i32) -> Option<ProcessStat> {
     parse_stat(&std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }
 
-/// Reads `/proc/PID/stat`. The name in it is in brackets and can contain anything.
+/// Parses `/proc/PID/stat`. The command name is in parentheses and may contain any character.
 fn parse_stat(stat: &str) -> Option<ProcessStat> {
     let mut fields = stat.get(stat.rfind(')')? + 1..)?.split_whitespace();
     let ended = matches!(fields.next()?, "Z" | "X");
-    // Field 22, of which 3 were taken.
+    // The start time is field 22, and 3 fields have been consumed.
     Some(ProcessStat { ended, start: fields.nth(18)?.parse().ok()? })
 }
 

@@ -1,4 +1,4 @@
-//! `faasm cluster status`, and the table that `up` prints too.
+//! `faasm cluster status`, and the status table that `up` also prints.
 
 use std::time::Duration;
 
@@ -15,26 +15,22 @@ use crate::cli::{GlobalArgs, hint, out};
 use crate::config::{ClusterConfig, NodeAddress};
 use crate::id::NodeId;
 
-/// Longest time for a node to say whether it is ready.
 const PROBE: Duration = Duration::from_secs(2);
 
-/// How a node of this machine is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct LocalNodeStatus {
-    /// Its id.
     pub node: String,
-    /// Its process, if it runs.
     pid: Option<i32>,
-    /// Whether it runs here, or answers from wherever it runs.
+    /// Whether its process is running, or it responds at its address.
     pub up: bool,
-    /// Whether it takes calls.
+    /// Whether it accepts calls.
     pub ready: bool,
-    /// Whether the cluster has removed it, for ever.
+    /// Whether it has been permanently removed from the cluster.
     removed: bool,
-    /// Whether it leads consensus.
+    /// Whether it is the Raft leader.
     pub leader: bool,
     http: String,
-    /// Of its HTTP API.
+    /// The base URL of its HTTP API.
     url: String,
     quic: String,
 }
@@ -48,13 +44,13 @@ struct StatusView<'a> {
 }
 
 impl LocalNodeStatus {
-    /// Whether there is nothing to wait for.
+    /// Whether `cluster up` can stop waiting for this node.
     pub fn is_settled(&self) -> bool {
         self.ready || self.removed
     }
 }
 
-/// Prints how each node is.
+/// Prints the status of each node, and fails unless all are ready.
 pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> Result<(), CliError> {
     let config = layout.load()?;
     let nodes = all(layout, &config);
@@ -65,15 +61,14 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> Result<(), CliErr
     let ready = nodes.iter().filter(|node| node.ready).count();
     let dir = layout.root().display();
     let message = format!(
-        "{ready} of {} nodes are ready; `faasm cluster up --data-dir {}` starts those that are \
-         down, their logs are {dir}/nN/node.log",
-        nodes.iter().filter(|node| !node.removed).count(),
+        "{ready} of {} ready; start stopped nodes with `faasm cluster up --data-dir {}`, or see \
+         their logs in {dir}/nN/node.log",
+        crate::plural::counted(nodes.iter().filter(|node| !node.removed).count(), "node"),
         hint::quote(layout.root())
     );
     Err(CliError::new(ExitCodes::Unreachable, message))
 }
 
-/// Looks at every node.
 pub fn all(layout: &ClusterDirectory, config: &ClusterConfig) -> Vec<LocalNodeStatus> {
     let one = |node: &NodeAddress| {
         let started = StartedProcess::read(&layout.pid(NodeId(node.id)));
@@ -97,7 +92,7 @@ pub fn print(
     out::line(table(nodes))
 }
 
-/// Looks at a node. It is asked also if no process is known: somebody else may have started it.
+/// Probes a node even if no process is known, because it may have been started by other means.
 pub fn look(
     layout: &ClusterDirectory,
     config: &ClusterConfig,
@@ -119,8 +114,7 @@ pub fn look(
     }
 }
 
-/// What the node at an address says of itself; none when it does not answer, or is of another
-/// cluster.
+/// Requests a node's readiness; `None` if it does not respond or belongs to another cluster.
 fn probe(
     layout: &ClusterDirectory,
     config: &ClusterConfig,

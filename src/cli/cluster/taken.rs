@@ -1,5 +1,5 @@
-//! Who has the addresses of a node that is to be started: said before it is, since what answers
-//! there would be taken for it.
+//! Detects port conflicts before a node is started; afterwards, whatever responds at its address
+//! could be mistaken for the node.
 
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
@@ -10,10 +10,10 @@ use crate::cli::node::listen::wait_until_free;
 use crate::config::NodeAddress;
 use crate::id::NodeId;
 
-/// Of a TCP socket that listens, in the kernel's table of sockets.
+/// The `TCP_LISTEN` state in `/proc/net/tcp`.
 const LISTENS: &str = "0A";
 
-/// An error that says who has an address of this node, if somebody has.
+/// Fails if one of the node's addresses is in use, naming the process that uses it.
 pub fn check_free(node: &NodeAddress) -> Result<(), CliError> {
     wait_until_free(node.http, node.quic);
     let bound = [
@@ -24,8 +24,8 @@ pub fn check_free(node: &NodeAddress) -> Result<(), CliError> {
         if bound.is_err_and(|error| error.kind() == ErrorKind::AddrInUse) {
             let who = holder(address, table).unwrap_or_else(|| "another program".to_owned());
             let message = format!(
-                "{} cannot start: {address} is taken by {who}; stop that, or make a cluster with \
-                 other addresses in another --data-dir",
+                "failed to start {}: {address} is in use by {who}; stop it, or create a cluster \
+                 with other addresses in another --data-dir",
                 NodeId(node.id)
             );
             return Err(CliError::local(message));
@@ -34,7 +34,7 @@ pub fn check_free(node: &NodeAddress) -> Result<(), CliError> {
     Ok(())
 }
 
-/// The process that has a socket at an address, for people; none if it is another user's.
+/// Describes the process that is bound to an address; `None` if it belongs to another user.
 fn holder(address: SocketAddr, table: &str) -> Option<String> {
     let inodes: Vec<String> = [table.to_owned(), format!("{table}6")]
         .iter()
@@ -57,7 +57,7 @@ fn holder(address: SocketAddr, table: &str) -> Option<String> {
     Some(node(&words).unwrap_or_else(|| format!("process {pid} ({})", words.join(" ").trim())))
 }
 
-/// How the sockets of a port are named among the files of their processes.
+/// The link targets in `/proc/PID/fd` of the sockets that are bound to `port`.
 fn sockets(table: &str, port: u16, listens: bool) -> Vec<String> {
     let port = format!(":{port:04X}");
     let inode = |line: &str| {
@@ -68,7 +68,7 @@ fn sockets(table: &str, port: u16, listens: bool) -> Vec<String> {
     table.lines().filter_map(inode).collect()
 }
 
-/// The cluster or the node that a command line is of.
+/// Describes the cluster or node that a `faasm node` command line belongs to.
 fn node(words: &[String]) -> Option<String> {
     let at = words.iter().position(|word| word == "--data-dir")?;
     let dir = Path::new(words.get(at + 1).filter(|_| words.iter().any(|word| word == "node"))?);
@@ -94,7 +94,7 @@ mod tests {
         }
         let node = NodeAddress { id: 2, quic, http };
         let error = check_free(&node).unwrap_err().message;
-        assert!(error.contains(&format!("n2 cannot start: {http} is taken by {me}")), "{error}");
+        assert!(error.contains(&format!("start n2: {http} is in use by {me}")), "{error}");
         drop(tcp);
         assert!(check_free(&node).unwrap_err().message.contains(&quic.to_string()));
         drop(udp);

@@ -21,21 +21,19 @@ use crate::config::{ClusterConfig, MAX_NODES, OtlpEndpoint};
 use crate::id::NodeId;
 use crate::telemetry::LogFormat;
 
-/// Nodes of a new cluster when nothing says how many: the fewest that survive a loss.
+/// The smallest cluster that tolerates a node failure.
 const DEFAULT_NODES: usize = 3;
-/// Longest time until all nodes are ready.
 const READY: Duration = Duration::from_secs(60);
-/// Between two looks at the nodes.
 const LOOK: Duration = Duration::from_millis(50);
-/// Longest time for what is left of a killed node to go: it unmaps all its instances.
+/// How long to wait for a killed node to release its resources; it has to unmap all its instances.
 const ENDING: Duration = Duration::from_secs(10);
-/// Time that nodes get to stop when the start failed.
+/// How long nodes get to stop after a failed start.
 const GIVE_UP: Duration = Duration::from_secs(5);
-/// Lines of a log that are shown.
+/// The number of log lines shown in an error.
 const TAIL_LINES: usize = 20;
-/// Bytes of a log that are read for them.
+/// The number of bytes read to find those lines.
 const TAIL_BYTES: u64 = 16 << 10;
-/// With fewer bytes than these a disk is full: nodes write more than that at their start.
+/// A disk with less free space counts as full, because a node writes more than this at startup.
 const FULL: u64 = 1 << 20;
 
 /// Arguments of `faasm cluster up`.
@@ -46,29 +44,28 @@ Examples:
   faasm cluster up --nodes 1 --data-dir /tmp/one
   faasm cluster up --config cluster/local.toml
 
-A cluster that is up is left alone; of one that is partly up, the nodes that are down are started.
-Clusters in different data directories never collide.")]
+Nodes that are already running are not affected; only stopped nodes are started.
+Clusters in different data directories are independent of each other.")]
 pub struct UpArgs {
-    /// How many nodes a new cluster has [default: 3].
+    /// Number of nodes in a new cluster [default: 3].
     #[arg(long, value_name = "N", conflicts_with = "config",
           value_parser = clap::value_parser!(u16).range(1..=MAX_NODES as i64))]
     nodes: Option<u16>,
-    /// A file with the nodes and addresses of a new cluster; else free ports are picked.
+    /// File with the nodes and addresses of a new cluster [default: pick free ports].
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Settings of the components, for this start and later ones; `faasm settings` prints all.
+    /// File with node settings, saved for later starts; `faasm settings` lists all settings.
     #[arg(long, value_name = "FILE")]
     options: Option<PathBuf>,
-    /// Send traces to this collector, by OTLP over HTTP, as in localhost:4318; kept with the
-    /// settings.
+    /// Export traces to this OTLP/HTTP collector, such as localhost:4318; saved with the settings.
     #[arg(long, value_name = "URL")]
     otlp: Option<OtlpEndpoint>,
-    /// How log lines look.
+    /// Log format of the nodes.
     #[arg(long, value_name = "FORMAT", ignore_case = true, default_value_t)]
     log: LogFormat,
 }
 
-/// Starts what does not run, and waits until all nodes are ready.
+/// Starts the nodes that are not running, and waits until all nodes are ready.
 pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory, args: &UpArgs) -> Result<(), CliError> {
     let root = layout.root();
     std::fs::create_dir_all(root).map_err(|error| CliError::file(root, &error))?;
@@ -79,11 +76,13 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory, args: &UpArgs) -> Re
     }
     let before = status::all(layout, &config);
     if (args.options.is_some() || args.otlp.is_some()) && before.iter().any(|node| node.up) {
-        out::note("faasm: warning: nodes that run keep their settings until `faasm cluster down`");
+        out::note(
+            "faasm: warning: running nodes keep their current settings until `faasm cluster down`",
+        );
     }
     if before.iter().all(status::LocalNodeStatus::is_settled) {
         if !globals.json {
-            out::line("The cluster is up already.\n")?;
+            out::line("The cluster is already running.\n")?;
         }
         return status::print(globals, layout, &config, &before);
     }
@@ -102,7 +101,7 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory, args: &UpArgs) -> Re
     }
 }
 
-/// The cluster that is there, or a new one.
+/// Loads the cluster, or creates it if there is none.
 fn prepare(layout: &ClusterDirectory, args: &UpArgs) -> Result<ClusterConfig, CliError> {
     let (nodes, file) = (args.nodes.map(usize::from), args.config.as_deref());
     if let Some(options) = &args.options {
@@ -127,9 +126,9 @@ fn prepare(layout: &ClusterDirectory, args: &UpArgs) -> Result<ClusterConfig, Cl
 struct StartedNode {
     id: NodeId,
     child: Child,
-    /// Taken while it surely is the child's.
+    /// Captured before the child is reaped, while the pid cannot have been reused.
     process: Option<StartedProcess>,
-    /// Length of its log before.
+    /// The length of the log before this start.
     log_from: u64,
 }
 
@@ -147,14 +146,14 @@ fn start_missing(
         let before = StartedProcess::read(&layout.pid(id));
         if before.as_ref().and_then(StartedProcess::running).is_none() {
             if before.is_some_and(|before| !before.wait_gone(Instant::now() + ENDING)) {
-                let text = format!("the process that was {id} ends, but has not ended; try again");
+                let text = format!("the previous process of node {id} is still exiting; try again");
                 return Err(CliError::local(text));
             }
             if status::look(layout, config, node, None).up {
                 continue;
             }
             taken::check_free(node)?;
-            // Known before anything else can fail: what was started is stopped then.
+            // Record the node before anything else can fail, so that it is stopped on an error.
             started.push(start(layout, id, log)?);
             started.last().map_or(Ok(()), |node| note(layout, node))?;
         }
@@ -162,7 +161,7 @@ fn start_missing(
     Ok(())
 }
 
-/// Starts one node, in a session of its own.
+/// Starts one node in its own process session.
 fn start(
     layout: &ClusterDirectory,
     id: NodeId,
@@ -175,7 +174,7 @@ fn start(
     let log = File::options().create(true).append(true).open(&path).map_err(failed)?;
     let log_from = log.metadata().map_err(failed)?.len();
     let binary = std::env::current_exe()
-        .map_err(|error| CliError::local(format!("the faasm binary is not found: {error}")))?;
+        .map_err(|error| CliError::local(format!("failed to locate the faasm binary: {error}")))?;
     let mut command = Command::new(&binary);
     command.arg("node").arg("--detach").arg("--config").arg(layout.config());
     command.arg("--id").arg(id.to_string()).arg("--data-dir").arg(&dir);
@@ -189,7 +188,6 @@ fn start(
     Ok(StartedNode { id, child, process, log_from })
 }
 
-/// Writes a node's pid file.
 fn note(layout: &ClusterDirectory, node: &StartedNode) -> Result<(), CliError> {
     match &node.process {
         Some(process) => process.write(&layout.pid(node.id)),
@@ -197,9 +195,9 @@ fn note(layout: &ClusterDirectory, node: &StartedNode) -> Result<(), CliError> {
     }
 }
 
-/// Starts what does not run and waits until every node is ready, or one that was started has ended.
-/// One that seemed to run may have been killed just before: then it is started as soon as it is
-/// seen to be gone.
+/// Starts stopped nodes and waits until every node is ready, or until a started node exits. A node
+/// that appeared to be running may just have been killed, so every iteration checks again for
+/// stopped nodes.
 fn wait_ready(
     layout: &ClusterDirectory,
     config: &ClusterConfig,
@@ -226,22 +224,24 @@ fn wait_ready(
             return Err(late(layout, config, &nodes));
         }
         if interrupt.wait(LOOK) {
-            return Err(CliError::local("interrupted: the nodes that were started are stopped"));
+            return Err(CliError::local(
+                "interrupted; stopped the nodes that this command had started",
+            ));
         }
     }
 }
 
-/// What a cluster that is not ready waits for.
+/// The progress message for a cluster that is not ready yet.
 fn awaited(nodes: &[status::LocalNodeStatus]) -> String {
     if !nodes.iter().any(|node| node.leader) {
-        return "waiting for the election of a leader".to_owned();
+        return "waiting for leader election".to_owned();
     }
     let late: Vec<_> =
         nodes.iter().filter(|node| !node.is_settled()).map(|node| &*node.node).collect();
     format!("waiting for {} to be ready", late.join(", "))
 }
 
-/// Stops what this command started.
+/// Stops the nodes that this command started.
 fn give_up(layout: &ClusterDirectory, started: Vec<StartedNode>) {
     let running: Vec<Option<RunningProcess>> = started
         .iter()
@@ -249,7 +249,7 @@ fn give_up(layout: &ClusterDirectory, started: Vec<StartedNode>) {
         .collect();
     down::stop(&running, GIVE_UP);
     for mut node in started {
-        // Both can only fail after the node is gone, which is what was wanted.
+        // Both can fail only if the node is already gone.
         let _gone = node.child.try_wait().is_ok();
         let _forgotten = forget(layout, node.id).is_ok();
     }
@@ -260,17 +260,17 @@ fn died(layout: &ClusterDirectory, node: &StartedNode) -> CliError {
     let tail = tail(&path, node.log_from);
     let full = full(layout.root());
     CliError::local(format!(
-        "{} ended at its start{full}; its log, {}:\n{tail}",
+        "node {} exited during startup{full}; last lines of {}:\n{tail}",
         node.id,
         path.display()
     ))
 }
 
-/// What to say of a disk on which not even a log has room.
+/// A suffix for an error message if the disk is full, in which case the log may be empty.
 fn full(dir: &Path) -> String {
     match rustix::fs::statvfs(dir) {
         Ok(disk) if disk.f_bavail.saturating_mul(disk.f_frsize) < FULL => {
-            format!(": the disk with {} is full, free some of it", dir.display())
+            format!(" (the disk that holds {} is full; free some space)", dir.display())
         }
         _ => String::new(),
     }
@@ -282,17 +282,18 @@ fn late(
     nodes: &[status::LocalNodeStatus],
 ) -> CliError {
     let missing = config.nodes.iter().zip(nodes).filter(|(_, node)| !node.is_settled());
-    let mut message = format!("not ready within {} s{}:", READY.as_secs(), full(layout.root()));
+    let mut message =
+        format!("nodes not ready within {} s{}:", READY.as_secs(), full(layout.root()));
     for (address, _) in missing {
         let id = NodeId(address.id);
         let path = layout.log(id);
         let tail = tail(&path, 0);
-        message.push_str(&format!(" {id}; the end of its log, {}:\n{tail}", path.display()));
+        message.push_str(&format!("\n{id}, last lines of {}:\n{tail}", path.display()));
     }
     CliError::local(message)
 }
 
-/// The last lines of a log, of what was written past `from`.
+/// The last lines that were written to a log after offset `from`.
 fn tail(path: &Path, from: u64) -> String {
     let read = || -> std::io::Result<Vec<u8>> {
         let mut file = File::open(path)?;
@@ -328,7 +329,7 @@ fn next_steps() -> String {
     )
 }
 
-/// The line that lets a shell find this binary, if it finds no `faasm`.
+/// A shell command that adds this binary to `PATH`, if `faasm` is not found there.
 fn path_to_faasm() -> Option<String> {
     let path = std::env::var_os("PATH")?;
     let is_found = std::env::split_paths(&path).any(|folder| folder.join("faasm").is_file());

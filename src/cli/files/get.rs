@@ -1,4 +1,4 @@
-//! Brings files and folders to this machine, as an archive that is unpacked while it comes.
+//! Downloads files and directories as a tar archive, which is extracted while it streams in.
 
 use std::collections::HashSet;
 use std::fs::{self, File, FileTimes, Permissions};
@@ -16,10 +16,9 @@ use crate::cli::progress::FilesProgress;
 use crate::cli::transfer::{SiblingFile, save};
 use crate::wire::tar::{TarKind, TarMember, TarPiece, TarReader, relative};
 
-/// Bytes that are read at once.
 const READ: usize = 256 << 10;
 
-/// Brings a file, or with `recursive` a folder.
+/// Downloads a file, or a directory if `recursive` is set.
 pub fn get(
     client: &ClusterClient,
     path: &FileName,
@@ -30,10 +29,10 @@ pub fn get(
     }
     let own = PathBuf::from(path.name());
     let to = to.map_or(own.clone(), Path::to_owned);
-    // A folder of this machine whose name is not that of what comes.
+    // Whether `to` names the directory to download into, rather than the result itself.
     let into = to.as_os_str().as_encoded_bytes().ends_with(b"/") || to.file_name().is_none();
     if to.metadata().is_ok_and(|there| !there.is_file() && !there.is_dir()) {
-        // A device or a pipe is written as it is.
+        // A device or a pipe is written in place.
         return save(client.download_file(path)?, Some(&to));
     }
     let total = client.file_usage(path)?;
@@ -43,7 +42,7 @@ pub fn get(
     let (mut reader, mut buffer) = (TarReader::default(), vec![0; READ]);
     let mut coming: Option<ComingFile> = None;
     let broken = |why: &dyn std::fmt::Display| {
-        let message = format!("the answer broke off, and not all is here: {why}; try again");
+        let message = format!("download interrupted and incomplete: {why}; try again");
         CliError::new(ExitCodes::Unreachable, message)
     };
     loop {
@@ -74,7 +73,7 @@ pub fn get(
                             return Err(folder(path));
                         }
                         if here.is_new && member.kind == TarKind::File {
-                            // One file.
+                            // The archive holds a single file.
                             let at = if to.is_dir() { to.join(&own) } else { here.root.clone() };
                             coming = Some(ComingFile::new(at, &member)?);
                             continue;
@@ -93,14 +92,15 @@ fn unexpected(what: &str) -> CliError {
     CliError::new(ExitCodes::Unreachable, format!("the node sent an archive that contains {what}"))
 }
 
-/// A folder of this machine that is filled.
+/// Extracts archive members into a local directory.
 struct LocalFolder {
     root: PathBuf,
-    /// Nothing is in it yet.
+    /// Whether no member has been extracted yet.
     is_new: bool,
-    /// Folders that were looked at: they are none of those that links lead to.
+    /// Paths that are known to be real directories rather than symbolic links.
     known: HashSet<String>,
-    /// What is done at last: nothing may go through a link that came, nor is a folder closed before it is full.
+    /// Links and directory modes are applied last, so that nothing is written through a downloaded
+    /// link, and no directory becomes read-only before it is complete.
     links: Vec<(PathBuf, String)>,
     folders: Vec<(PathBuf, TarMember)>,
 }
@@ -116,7 +116,7 @@ impl LocalFolder {
         Self { root, is_new: true, known: HashSet::new(), links, folders }
     }
 
-    /// Puts something into it; a file that is to be filled.
+    /// Extracts a member. For a regular file, returns the file to write its contents to.
     fn put(&mut self, member: TarMember) -> Result<Option<ComingFile>, CliError> {
         self.is_new = false;
         if member.kind == TarKind::Folder {
@@ -134,8 +134,8 @@ impl LocalFolder {
         Ok(None)
     }
 
-    /// Makes a folder in it, and those above. What others put into the folder that comes must not lead out of
-    /// the one here.
+    /// Creates a directory and its parents. Symbolic links are not followed, so that an archive
+    /// cannot write outside of the root.
     fn make(&mut self, path: &str) -> Result<(), CliError> {
         if self.known.contains(path) {
             return Ok(());
@@ -148,7 +148,10 @@ impl LocalFolder {
             match at.symlink_metadata() {
                 Ok(there) if there.is_dir() => {}
                 Ok(_) => {
-                    let message = format!("{} is not a folder: move it away", at.display());
+                    let message = format!(
+                        "{} exists and is not a directory; move or remove it",
+                        at.display()
+                    );
                     return Err(CliError::local(message));
                 }
                 Err(_) => fs::create_dir(&at).map_err(failed(&at))?,
@@ -158,10 +161,10 @@ impl LocalFolder {
         Ok(())
     }
 
-    /// All came: links are made, and folders get their modes and times.
+    /// Creates the links, and sets the modes and times of the directories.
     fn finish(self) -> Result<(), CliError> {
         for (at, target) in &self.links {
-            // What is there is replaced, as files are.
+            // Like files, links replace existing entries.
             let _mostly_missing = fs::remove_file(at);
             symlink(target, at).map_err(failed(at))?;
         }
@@ -179,7 +182,7 @@ fn times(member: &TarMember) -> FileTimes {
     FileTimes::new().set_modified(modified)
 }
 
-/// A file that comes; what has its name stays until all of it is here.
+/// A file being downloaded. An existing file is replaced only once the download is complete.
 struct ComingFile {
     at: PathBuf,
     beside: SiblingFile,
@@ -237,7 +240,7 @@ mod tests {
         assert_eq!(root.join("out").read_link().unwrap(), outside);
         let mut again = LocalFolder::new(root);
         let error = again.put(member("out/f", TarKind::File)).err().unwrap();
-        assert!(error.message.contains("not a folder"), "{error}");
+        assert!(error.message.contains("not a directory"), "{error}");
         assert_eq!(fs::read_dir(&outside).unwrap().count(), 0);
     }
 }

@@ -1,4 +1,4 @@
-//! Files and folders of this machine that are to be sent: what there is, and in which portions it goes.
+//! Collects the local files and directories of an upload, and groups them into requests.
 
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
@@ -9,31 +9,30 @@ use crate::cli::exit::CliError;
 use crate::cli::out;
 use crate::wire::tar::{TarKind, TarMember};
 
-/// Longest file that goes together with others, in bytes.
+/// Larger files are uploaded individually.
 const SHORT: u64 = 1 << 20;
-/// Bytes and files that go together.
+/// A batch is closed once it reaches either of these limits.
 const TOGETHER: u64 = 4 << 20;
 const MOST: usize = 2_000;
 
-/// Something that is to be sent.
+/// A file, link or directory to upload.
 #[derive(Debug, Clone)]
 pub struct LocalFile {
-    /// Where it is.
     pub from: PathBuf,
-    /// Its path where it goes, and what is known of it.
+    /// The destination path and the metadata.
     pub member: TarMember,
 }
 
-/// What is sent by one request.
+/// The contents of one upload request.
 #[derive(Debug)]
 pub enum Portion {
-    /// Many, as an archive.
+    /// Small files or directories, sent as an archive.
     Many(Vec<LocalFile>),
-    /// One long file.
+    /// One large file.
     One(LocalFile),
 }
 
-/// What there is to send.
+/// All files and directories of an upload.
 #[derive(Debug, Default)]
 pub struct LocalFiles {
     files: Vec<LocalFile>,
@@ -53,7 +52,8 @@ fn about(path: String, kind: TarKind, of: &Metadata) -> TarMember {
 }
 
 impl LocalFiles {
-    /// Adds a file or a folder that is to have this path; what links lead to if they are named themselves.
+    /// Adds a file or a directory tree with the destination `path`. A symbolic link is followed
+    /// only if it is `from` itself.
     pub fn add(&mut self, from: &Path, path: &str) -> Result<(), CliError> {
         let of = from.metadata().map_err(failed(from))?;
         self.add_with(from.to_owned(), path.to_owned(), &of)
@@ -69,7 +69,10 @@ impl LocalFiles {
                 let below = entry.path();
                 let name = entry.file_name();
                 let name = name.to_str().ok_or_else(|| {
-                    let message = format!("{}: its name is not UTF-8: rename it", below.display());
+                    let message = format!(
+                        "{}: the file name is not valid UTF-8; rename the file",
+                        below.display()
+                    );
                     CliError::local(message)
                 })?;
                 let slash = if path.is_empty() { "" } else { "/" };
@@ -83,14 +86,14 @@ impl LocalFiles {
         let kind = if of.is_symlink() {
             let target = from.read_link().map_err(failed(&from))?;
             let target = target.into_os_string().into_string().map_err(|_| {
-                CliError::local(format!("{}: the link's target is not UTF-8", from.display()))
+                CliError::local(format!("{}: the link target is not valid UTF-8", from.display()))
             })?;
             TarKind::Link(target)
         } else if of.is_file() {
             TarKind::File
         } else {
             out::note(format_args!(
-                "faasm: {}: neither file nor folder: it stays here",
+                "faasm: skipping {}: not a regular file, directory or symbolic link",
                 from.display()
             ));
             return Ok(());
@@ -99,7 +102,6 @@ impl LocalFiles {
         Ok(())
     }
 
-    /// How much it is.
     pub fn usage(&self) -> UsageView {
         let is_link = |file: &&LocalFile| matches!(file.member.kind, TarKind::Link(_));
         let links = self.files.iter().filter(is_link).count() as u64;
@@ -111,7 +113,9 @@ impl LocalFiles {
         }
     }
 
-    /// What goes first, in any order, and then the folders: what is put into them changes their times.
+    /// Returns the batches of files, which can be sent in any order, and the batches of
+    /// directories, which must be sent afterwards because adding files changes a directory's
+    /// modification time.
     pub fn portions(self) -> (Vec<Portion>, Vec<Portion>) {
         let (mut portions, mut many, mut size) = (Vec::new(), Vec::new(), 0);
         for file in self.files {

@@ -1,4 +1,4 @@
-//! `faasm files`: the files of a user, which its functions see too.
+//! `faasm files`: manages a user's files, which the user's functions see as their file system.
 
 mod get;
 mod local;
@@ -14,11 +14,12 @@ use super::table::{TextTable, size};
 use super::transfer::save;
 use super::{GlobalArgs, hint, out};
 use crate::api::files::{FileView, FilesView, UsageView};
+use crate::plural::{counted, counted_as};
 
 /// Arguments of `faasm files`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A path is USER/PATH: what functions of that user find at /PATH.
+Paths have the form USER/PATH. Functions of that user see the file as /PATH.
 
 Examples:
   faasm files put data alice/data
@@ -32,38 +33,40 @@ pub struct FilesArgs {
 
 #[derive(Debug, Subcommand)]
 enum FilesCliCommand {
-    /// List what is in a folder.
+    /// List the contents of a directory.
     #[command(after_help = "\
 Examples:
   faasm files ls alice
   faasm files ls alice/data")]
     Ls {
-        /// The folder.
+        /// Directory to list.
         #[arg(value_name = "USER[/PATH]")]
         path: FileName,
     },
-    /// Bring files to this machine, with their modes and times.
+    /// Download files, preserving their modes and modification times.
     #[command(after_help = "\
 Examples:
   faasm files get alice/model.bin
   faasm files get alice/model.bin /tmp/new.bin
   faasm files get -r alice/results here")]
     Get {
-        /// The file or folder.
+        /// File or directory to download.
         #[arg(value_name = "USER/PATH")]
         path: FileName,
-        /// What it is to be here; - for stdout. It goes into a folder that ends with a slash, and a file into any.
-        /// By its own name in the working directory if it is not said.
+        /// Local destination, or - for stdout [default: the same name in the working directory]. A
+        /// file is placed inside TO if that is a directory; a directory only if TO ends with a
+        /// slash.
         #[arg(value_name = "TO")]
         to: Option<PathBuf>,
-        /// A folder with all that is in it. What is there beside that stays.
+        /// Download a directory and its contents. Other files at the destination are kept.
         #[arg(short, long)]
         recursive: bool,
     },
-    /// Send files and folders, with their modes, times and links. Folders that are missing are made.
+    /// Upload files and directories, preserving modes, modification times and symbolic links.
     #[command(after_help = "\
-A folder becomes the one that is named last, or goes into it if that ends with a slash; what is there beside it
-stays. A file goes into a folder that is there, too.
+The last argument is the destination; missing directories are created. A directory is uploaded as
+the destination, or into it if the destination ends with a slash. A file is also uploaded into the
+destination if that is an existing directory. Other files at the destination are kept.
 
 Examples:
   faasm files put model.bin alice/models/new.bin
@@ -71,7 +74,7 @@ Examples:
   faasm files put data alice/data
   faasm files put - alice/notes")]
     Put {
-        /// Files and folders; - for stdin. The last one says where they are to be.
+        /// Local files and directories (- for stdin), followed by the destination.
         #[arg(value_names = ["PATH", "USER/PATH"], num_args = 2.., required = true)]
         paths: Vec<String>,
     },
@@ -81,66 +84,66 @@ Examples:
   faasm files rm alice/a.txt alice/b.txt
   faasm files rm -r alice/results")]
     Rm {
-        /// Which.
+        /// Files to remove.
         #[arg(value_name = "USER/PATH", required = true)]
         paths: Vec<FileName>,
-        /// Folders with all that is in them, too.
+        /// Remove directories and their contents.
         #[arg(short, long)]
         recursive: bool,
-        /// What is not there is no error.
+        /// Ignore files that do not exist.
         #[arg(short, long)]
         force: bool,
     },
-    /// Move or rename files and folders of one user.
+    /// Move or rename a user's files and directories.
     #[command(after_help = "\
 Examples:
   faasm files mv alice/new.bin alice/model.bin
   faasm files mv alice/a.txt alice/b.txt alice/texts/")]
     Mv {
-        /// Which, and where they are to be.
+        /// Sources, followed by the destination.
         #[arg(value_name = "USER/PATH", num_args = 2.., required = true)]
         paths: Vec<FileName>,
     },
-    /// Copy files of one user.
+    /// Copy a user's files.
     #[command(after_help = "\
 Examples:
   faasm files cp alice/model.bin alice/before.bin
   faasm files cp -r alice/results alice/kept")]
     Cp {
-        /// Which, and where the copies are to be.
+        /// Sources, followed by the destination.
         #[arg(value_name = "USER/PATH", num_args = 2.., required = true)]
         paths: Vec<FileName>,
-        /// Folders with all that is in them, too.
+        /// Copy directories and their contents.
         #[arg(short, long)]
         recursive: bool,
     },
-    /// Show what is known of a file.
+    /// Show the metadata of a file.
     #[command(after_help = "\
 Example:
   faasm files stat alice/model.bin")]
     Stat {
-        /// Which.
+        /// File or directory to inspect.
         #[arg(value_name = "USER/PATH")]
         path: FileName,
     },
-    /// Show how much is in a folder.
+    /// Show the total size of a directory.
     #[command(after_help = "\
 Example:
   faasm files du alice")]
     Du {
-        /// Which.
+        /// Directory to measure.
         #[arg(value_name = "USER[/PATH]")]
         path: FileName,
     },
-    /// Make folders.
+    /// Create directories.
     #[command(after_help = "\
 Example:
   faasm files mkdir -p alice/results/today")]
     Mkdir {
-        /// Which.
+        /// Directories to create.
         #[arg(value_name = "USER/PATH", required = true)]
         paths: Vec<FileName>,
-        /// Also those that they are in. One that is there is no error.
+        /// Create missing parent directories, and ignore directories that already exist.
         #[arg(short, long)]
         parents: bool,
     },
@@ -149,13 +152,12 @@ Example:
 Example:
   faasm files cat alice/notes")]
     Cat {
-        /// Which.
+        /// Files to print.
         #[arg(value_name = "USER/PATH", required = true)]
         paths: Vec<FileName>,
     },
 }
 
-/// Runs `faasm files`.
 pub fn run(globals: &GlobalArgs, args: FilesArgs) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
     match args.command {
@@ -166,7 +168,8 @@ pub fn run(globals: &GlobalArgs, args: FilesArgs) -> Result<(), CliError> {
         FilesCliCommand::Put { paths } => {
             let sent = put::put(&client, &paths)?;
             let to = paths.last().map_or("", String::as_str);
-            let text = format!("{} files with {} are in {to}", sent.files, size(sent.bytes));
+            let text =
+                format!("Uploaded {} ({}) to {to}", counted(sent.files, "file"), size(sent.bytes));
             out::report(globals, &sent, text)
         }
         FilesCliCommand::Rm { paths, recursive, force } => {
@@ -209,8 +212,13 @@ pub fn run(globals: &GlobalArgs, args: FilesArgs) -> Result<(), CliError> {
         FilesCliCommand::Du { path } => {
             let usage = client.file_usage(&path)?;
             let UsageView { bytes, files, folders, links } = usage;
-            let text =
-                format!("{} in {files} files, {folders} folders and {links} links", size(bytes));
+            let text = format!(
+                "{} in {}, {} and {}",
+                size(bytes),
+                counted(files, "file"),
+                counted_as(folders, "directory", "directories"),
+                counted(links, "link")
+            );
             out::report(globals, &usage, text)
         }
         FilesCliCommand::Mkdir { paths, parents } => {
@@ -225,11 +233,11 @@ fn is(error: &CliError, code: &str) -> bool {
 }
 
 fn folder(path: &FileName) -> CliError {
-    let message = format!("{path} is a folder: -r takes it with all that is in it");
+    let message = format!("{path} is a directory; use -r to include its contents");
     CliError::new(ExitCodes::Usage, message)
 }
 
-/// Whether a path is that of a folder, or of a link to one.
+/// Whether the path is a directory or a symbolic link to one.
 fn is_folder(client: &ClusterClient, path: &FileName) -> Result<bool, CliError> {
     match client.file_info(&path.as_folder()) {
         Ok(about) => Ok(about.is_folder()),
@@ -238,7 +246,8 @@ fn is_folder(client: &ClusterClient, path: &FileName) -> Result<bool, CliError> 
     }
 }
 
-/// Moves or copies to the last of these paths, or into it if it is a folder.
+/// Applies a move or copy to each source. The last path is the destination, or the directory to
+/// place the sources in.
 fn moved(
     client: &ClusterClient,
     paths: &[FileName],
@@ -247,12 +256,14 @@ fn moved(
     let Some((to, from)) = paths.split_last() else { return Ok(()) };
     let into = to.is_folder() || is_folder(client, to)?;
     if from.len() > 1 && !into {
-        let message = format!("{to} is not a folder, and several files are to go there");
+        let message = format!("{to} is not a directory, which multiple sources require");
         return Err(CliError::new(ExitCodes::Usage, message));
     }
     for path in from {
         if path.user != to.user {
-            let message = format!("{path} and {to} are of two users: bring it here, and send it");
+            let message = format!(
+                "{path} and {to} belong to different users; download the file and upload it again"
+            );
             return Err(CliError::new(ExitCodes::Usage, message));
         }
         let to = if into { to.below(path.name()) } else { to.clone() };
@@ -261,11 +272,10 @@ fn moved(
     Ok(())
 }
 
-/// Prints a file.
 fn print(client: &ClusterClient, path: &FileName) -> Result<(), CliError> {
     if is_folder(client, path)? {
         let message = format!(
-            "{path} is a folder: `faasm files ls {}` shows what is in it",
+            "{path} is a directory; list it with `faasm files ls {}`",
             hint::quote(path.to_string())
         );
         return Err(CliError::new(ExitCodes::Usage, message));
@@ -273,7 +283,7 @@ fn print(client: &ClusterClient, path: &FileName) -> Result<(), CliError> {
     save(client.download_file(path)?, None)
 }
 
-/// Lists a folder, page by page, or shows one file.
+/// Lists a directory page by page, or shows a single file.
 fn list(globals: &GlobalArgs, client: &ClusterClient, path: &FileName) -> Result<(), CliError> {
     let one = client.file_info(path)?;
     if !one.is_folder() {

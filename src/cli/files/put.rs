@@ -1,4 +1,5 @@
-//! Sends files and folders: long files each by itself, many short ones as an archive, several requests at once.
+//! Uploads files and directories with concurrent requests: large files individually, small files in
+//! archives.
 
 use std::io::Read;
 use std::path::Path;
@@ -13,14 +14,13 @@ use crate::cli::exit::{CliError, ExitCodes};
 use crate::cli::progress::FilesProgress;
 use crate::wire::tar::{END, TarKind, padding};
 
-/// Requests that are under way at once.
 const AT_ONCE: usize = 4;
 
-/// Sends all but the last of these paths to that.
+/// Uploads to the last of `paths` from all the others.
 pub fn put(client: &ClusterClient, paths: &[String]) -> Result<UsageView, CliError> {
     let Some((to, from)) = paths.split_last() else { return Ok(LocalFiles::default().usage()) };
     let to: FileName = to.parse().map_err(|why: String| {
-        CliError::new(ExitCodes::Usage, format!("{to} is not where files of a cluster are: {why}"))
+        CliError::new(ExitCodes::Usage, format!("invalid destination {to}: {why}"))
     })?;
     if let [stdin] = from
         && stdin == "-"
@@ -31,7 +31,7 @@ pub fn put(client: &ClusterClient, paths: &[String]) -> Result<UsageView, CliErr
     let is_one_folder = matches!(from, [one] if Path::new(one).is_dir());
     let into = to.is_folder() || !is_one_folder && is_folder(client, &to)?;
     if from.len() > 1 && !into {
-        let message = format!("{to} is not a folder: end its name with a slash to make it one");
+        let message = format!("{to} is not a directory; append a slash to create it");
         return Err(CliError::new(ExitCodes::Usage, message));
     }
     let mut files = LocalFiles::default();
@@ -39,7 +39,7 @@ pub fn put(client: &ClusterClient, paths: &[String]) -> Result<UsageView, CliErr
         let name = match path.file_name() {
             Some(name) if into => name.to_string_lossy().into_owned(),
             None if into => {
-                let message = format!("{} has no name of its own", path.display());
+                let message = format!("cannot derive a destination name from {}", path.display());
                 return Err(CliError::new(ExitCodes::Usage, message));
             }
             _ => String::new(),
@@ -61,7 +61,7 @@ struct FileSender<'a> {
 }
 
 impl FileSender<'_> {
-    /// Sends portions, some at once. After an error no more are begun.
+    /// Sends batches concurrently. No further batch is started after an error.
     fn send_all(&self, portions: Vec<Portion>) -> Result<(), CliError> {
         let threads = portions.len().min(AT_ONCE);
         let (left, failed) = (Mutex::new(portions.into_iter()), Mutex::new(None));
@@ -84,7 +84,7 @@ impl FileSender<'_> {
     fn send(&self, portion: Portion) -> Result<(), CliError> {
         match portion {
             Portion::One(file) => self.send_one(&file),
-            // One that is to have the name of its destination has none in an archive.
+            // A file that is uploaded as the destination itself has no name within an archive.
             Portion::Many(files) if files.iter().any(is_itself) => {
                 files.iter().try_for_each(|file| self.send_one(file))
             }
@@ -116,7 +116,7 @@ impl FileSender<'_> {
             if member.kind == TarKind::File {
                 let failed = |error| CliError::file(from, &error);
                 let file = std::fs::File::open(from).map_err(failed)?;
-                // One that grows now is sent as long as it was.
+                // A file that has grown since it was listed is truncated to the listed size.
                 file.take(member.size).read_to_end(&mut bytes).map_err(failed)?;
                 member.size = bytes.len() as u64;
             }
@@ -131,7 +131,7 @@ impl FileSender<'_> {
     }
 }
 
-/// Whether something is a file that takes the very name of its destination.
+/// Whether a file is uploaded as the destination itself, rather than into it.
 fn is_itself(file: &LocalFile) -> bool {
     file.member.path.is_empty() && file.member.kind == TarKind::File
 }

@@ -23,8 +23,8 @@ use crate::wire::function::PlacementPolicy;
 /// Arguments of `faasm invoke`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The output goes to stdout. What the function prints goes to stderr as it comes, with the id of the
-call.
+The function's output is written to stdout. Whatever it prints is streamed to stderr, together with
+the call id.
 
 Examples:
   faasm invoke alice/hello --input world
@@ -33,53 +33,54 @@ Examples:
   faasm invoke alice/count --input-file - --async
   faasm invoke alice/count --in 10m")]
 pub struct InvokeArgs {
-    /// The function, as USER/NAME.
+    /// Function to call.
     #[arg(value_name = "USER/NAME")]
     function: FunctionKey,
-    /// Print the call's id and do not wait for its end.
+    /// Print the call id instead of waiting for the call to complete.
     #[arg(long = "async")]
     detached: bool,
-    /// Begin it at this time, as in 2030-01-31T18:00, and print its id.
+    /// Schedule the call for this time, such as 2030-01-31T18:00, and print its id.
     #[arg(long, value_name = "TIME", conflicts_with = "later")]
     at: Option<String>,
-    /// Begin it after so long, as in 10m, and print its id.
+    /// Schedule the call after this delay, such as 10m, and print its id.
     #[arg(long = "in", value_name = "TIME", value_parser = parse_duration)]
     later: Option<Duration>,
     #[command(flatten)]
     call: CallArgs,
 }
 
-/// How a function is called.
+/// Options of a call.
 #[derive(Debug, Clone, Default, Args)]
 pub struct CallArgs {
-    /// Its input, as text [default: what is piped into stdin].
+    /// Input, as text [default: data piped to stdin].
     #[arg(long, value_name = "TEXT", conflicts_with = "input_file")]
     pub input: Option<String>,
-    /// A file with its input; - for stdin.
+    /// Read the input from this file, or - for stdin.
     #[arg(long, value_name = "FILE")]
     pub input_file: Option<PathBuf>,
-    /// The only node that may run it.
+    /// Run the call on this node only.
     #[arg(long, value_name = "N")]
     pub node: Option<NodeId>,
-    /// Longest time the call and all below it may take, as in 500ms or 5s [default: the function's
+    /// Time limit for the call and its descendants, such as 500ms or 5s [default: the function's
     /// run time, at least 5m].
     #[arg(long, value_name = "TIME", value_parser = timeout)]
     pub timeout: Option<Duration>,
-    /// How a node is chosen, instead of the function's own policy: bin-pack, spread or locality.
+    /// Override the function's placement policy: bin-pack, spread or locality.
     #[arg(long, value_name = "P")]
     pub policy: Option<PlacementPolicy>,
-    /// A variable of its environment for this call; NAME alone has the value that it has here. Any number.
+    /// Set an environment variable for this call; NAME alone passes its current value. Can be
+    /// repeated.
     #[arg(short = 'e', long = "env", value_name = "NAME[=VALUE]")]
     pub environment: Vec<String>,
-    /// Show only the output and errors: not what the function prints, nor the call's id.
+    /// Show only the output and errors, not the function's log or the call id.
     #[arg(short, long)]
     pub quiet: bool,
-    /// What `main` is given after the function's name.
+    /// Arguments passed to `main` after the function's name.
     #[arg(last = true, value_name = "ARGS")]
     pub args: Vec<String>,
 }
 
-/// Runs a function; returns its result, for the exit code.
+/// Runs a function and returns its result, which becomes the exit code.
 pub fn run(globals: &GlobalArgs, args: &InvokeArgs) -> Result<u8, CliError> {
     let client = ClusterClient::find(globals)?;
     let (detached, delay) = (args.detached, args.later);
@@ -134,7 +135,7 @@ fn deadline(
     }
     match client.function(function) {
         Ok(view) => Ok(default_deadline(&view.limits)),
-        // If the refusal applies to the invocation too, that reports it.
+        // If the rejection also applies to the call, the call will report it.
         Err(error) if error.exit == ExitCodes::Refused => Ok(MAX_DEADLINE),
         Err(error) => Err(error),
     }
@@ -143,7 +144,7 @@ fn deadline(
 pub(super) fn timeout(text: &str) -> Result<Duration, String> {
     let time = parse_duration(text).map_err(|error: UnitError| error.to_string())?;
     match time.as_millis() == 0 || time > MAX_DEADLINE {
-        true => Err(format!("1ms to {}h are allowed", MAX_DEADLINE.as_secs() / 3600)),
+        true => Err(format!("must be between 1ms and {}h", MAX_DEADLINE.as_secs() / 3600)),
         false => Ok(time),
     }
 }
@@ -153,12 +154,12 @@ fn read_input(args: &CallArgs) -> Result<Vec<u8>, CliError> {
         return input::named(args.input.as_deref(), args.input_file.as_deref());
     }
     let piped = piped::read(args.timeout.unwrap_or(DEFAULT_DEADLINE)).map_err(|error| {
-        CliError::local(format!("stdin: {error}. `--input ''` calls without stdin"))
+        CliError::local(format!("failed to read stdin: {error}; use `--input ''` to ignore stdin"))
     })?;
     if piped.is_none() && !args.quiet {
         out::note(
-            "faasm: warning: stdin stays open, so the call has no input: `--input-file -` waits for \
-             its end, `--input ''` does not look at it",
+            "faasm: warning: stdin is still open, so the call has no input; use `--input-file \
+             -` to wait for end of file, or `--input ''` to ignore stdin",
         );
     }
     Ok(piped.unwrap_or_default())
@@ -215,7 +216,7 @@ mod tests {
             &["a/b", "--policy", "best"],
             &["a/b", "--input", "x", "--input-file", "y"],
         ] {
-            assert!(parse(line).is_err(), "{line:?} was taken");
+            assert!(parse(line).is_err(), "{line:?} was accepted");
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Stdin as the input of a call that names none.
+//! Uses stdin as the input of a call for which no input is given.
 //!
-//! A pipe into this command is read to its end. But stdin may also be that of the script around it:
-//! open and silent for ever, or the list of a `while read` loop. Such a script must neither hang nor
-//! lose its lines.
+//! A pipe into this command is read to end of file. However, stdin may also be inherited from an
+//! enclosing script, where it can stay open and idle forever, or hold the lines of a `while read`
+//! loop. Such a script must neither hang nor lose its lines.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Seek, Write};
@@ -16,22 +16,21 @@ use rustix::io::{ioctl_fionread, retry_on_intr};
 use crate::cli::progress::Progress;
 use crate::cli::{input, out};
 
-/// Time for a program that started this one to begin writing. Each call from a script whose stdin
-/// stays open takes this much longer.
+/// How long the parent program gets to start writing. Every call from a script whose stdin stays
+/// open is delayed by this much.
 const FIRST_BYTE: Duration = Duration::from_millis(250);
-/// Time for the stdin of a script to end, once it has bytes or a command feeds it.
+/// How long an inherited stdin gets to reach end of file, once it has data or a known writer.
 const SHARED_END: Duration = Duration::from_secs(2);
-/// After this time a silent pipe is named as what the command waits for, also off a terminal.
+/// After this time, the command reports that it is waiting for stdin, even without a terminal.
 const SILENT: Duration = Duration::from_secs(3);
-/// Between two looks at how full a pipe is.
 const LOOK: Duration = Duration::from_millis(20);
-/// What a pipe holds, in bytes. With half of it, in pages that are not full, its writer may block.
+/// In bytes. Because pages can be partly filled, the writer may already block at half of this.
 const PIPE: usize = 64 << 10;
-/// Programs that only hand their stdin on to the command that they run.
+/// Programs that only pass their stdin on to the command that they run.
 const WRAPPERS: [&str; 6] = ["timeout", "time", "sudo", "doas", "strace", "perf"];
 
-/// The input on stdin; `None` if stdin is open, but does not look meant for this command. A pipe that
-/// is meant for it may be silent for `patience`.
+/// Reads the input from stdin; `None` if stdin is open but does not seem to be intended for this
+/// command. A pipe that is intended for it may be idle for up to `idle_timeout`.
 pub fn read(patience: Duration) -> io::Result<Option<Vec<u8>>> {
     let mut stdin = input::stdin()?;
     let about = stdin.metadata()?;
@@ -40,7 +39,7 @@ pub fn read(patience: Duration) -> io::Result<Option<Vec<u8>>> {
         stdin.rewind()?;
         return bytes.map(Some);
     }
-    // A terminal, /dev/null, or a file that a script is in the middle of.
+    // A terminal, /dev/null, or a file that a script has partly read.
     if !about.file_type().is_fifo() && !about.file_type().is_socket() {
         return Ok(Some(Vec::new()));
     }
@@ -51,23 +50,23 @@ pub fn read(patience: Duration) -> io::Result<Option<Vec<u8>>> {
         return Ok(None);
     }
     if !wait(&stdin, PollFlags::IN, SILENT.min(patience))? {
-        out::note("faasm: waiting for the input on stdin; `--input ''` calls without it");
+        out::note("faasm: waiting for input on stdin; use `--input ''` to ignore stdin");
     }
     let bytes = input::read_stream(progress.reader(TimedPipe { pipe: &stdin, patience }))?;
     if is_shared && bytes.len() <= PIPE {
-        // A socket, or the pipe of another user, cannot be opened again: it stays read.
+        // A socket or another user's pipe cannot be reopened, so its data stays consumed.
         let _kept = put_back(&bytes);
     }
     Ok(Some(bytes))
 }
 
-/// Whether one of `events`, or the end of all writers, comes within `time`.
+/// Whether one of `events` occurs, or all writers close the pipe, within `time`.
 fn wait(pipe: &File, events: PollFlags, time: Duration) -> io::Result<bool> {
     let time = Timespec::try_from(time).map_err(io::Error::other)?;
     Ok(retry_on_intr(|| poll(&mut [PollFd::new(pipe, events)], Some(&time)))? > 0)
 }
 
-/// Waits, without reading, until the writer is done or can go on only if somebody reads.
+/// Waits, without reading, until the writer has finished or would block.
 fn ends_or_fills(pipe: &File) -> io::Result<bool> {
     let until = Instant::now() + SHARED_END;
     while Instant::now() < until {
@@ -78,7 +77,7 @@ fn ends_or_fills(pipe: &File) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Leaves what was read in the pipe for its next reader.
+/// Writes the data back into the pipe for its next reader.
 fn put_back(bytes: &[u8]) -> io::Result<()> {
     let mut options = File::options();
     options.write(true).custom_flags(libc::O_NONBLOCK).open("/proc/self/fd/0")?.write_all(bytes)
@@ -97,7 +96,7 @@ fn is_parents(pipe: &Metadata) -> bool {
     }
 }
 
-/// Whether some command prints into the pipe, as in `slow | faasm invoke`.
+/// Whether the pipe is the stdout of some process, as in `slow | faasm invoke`.
 fn is_a_stdout(pipe: &Metadata) -> bool {
     let mut processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     // One socket is often both stdin and stdout.
@@ -121,7 +120,7 @@ impl Read for TimedPipe<'_> {
             return self.pipe.read(into);
         }
         Err(io::Error::other(format!(
-            "it is open, but nothing came for {:?}: `--input-file -` waits for its end",
+            "no data received for {:?} (`--input-file -` waits for end of file)",
             self.patience
         )))
     }

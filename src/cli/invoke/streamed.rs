@@ -1,4 +1,4 @@
-//! A call whose prints are shown on stderr while it runs.
+//! Streams the log of a running call to stderr.
 
 use std::io::{self, IsTerminal};
 
@@ -29,7 +29,7 @@ pub fn call(client: &ClusterClient, CallStream { call, body }: CallStream) -> Re
     let has_result = record.as_ref().is_ok_and(|record| record.result.is_some());
     if end == PrintEnd::Broken && !has_result {
         let message =
-            format!("the node stopped answering during the call: see `faasm status {call}`");
+            format!("the node stopped responding during the call; see `faasm status {call}`");
         return Err(CliError::new(ExitCodes::Unreachable, message));
     }
     let record = record?;
@@ -38,10 +38,11 @@ pub fn call(client: &ClusterClient, CallStream { call, body }: CallStream) -> Re
         0 => Vec::new(),
         _ => client.call_output(&call, false)?,
     };
-    // A silent function stays silent in a script: cron mails whatever is on stderr.
+    // Stay silent in scripts if the function is, because cron mails anything written to stderr.
     if last_printed.is_some() || io::stderr().is_terminal() {
         out::note(format_args!(
-            "faasm: returned {result} on {} after {}; see `faasm status {call}`, also `logs` and `output`",
+            "faasm: returned {result} on {} after {}; see `faasm status {call}`, `logs` or \
+             `output`",
             or_dash(record.node.as_ref()),
             micros(record.times.ended_us.saturating_sub(record.times.started_us))
         ));
@@ -57,7 +58,7 @@ fn result(record: &CallView) -> Result<u8, CliError> {
         (Some(result), _) => Ok(result),
         (None, Some(error)) => Err(CliError::answered(&ErrorView { call: Some(call), ..error })),
         (None, None) => {
-            let message = format!("call {call} has not ended: see `faasm status {call}`");
+            let message = format!("call {call} has not completed; see `faasm status {call}`");
             Err(CliError::new(ExitCodes::TimedOut, message))
         }
     }

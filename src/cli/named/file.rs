@@ -1,4 +1,4 @@
-//! `~/.config/faasm/config.toml`. People edit it too, so a change keeps their comments.
+//! `~/.config/faasm/config.toml`. Users also edit this file by hand, so updates preserve comments.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -12,7 +12,6 @@ use crate::config::text;
 
 /// The default cluster on this machine, unless the file gives this name to another one.
 const LOCAL: &str = "local";
-/// Largest file, in bytes.
 const MAX_FILE: u64 = 1 << 20;
 
 /// How to reach a cluster: by `url` or by `data_dir`.
@@ -37,7 +36,7 @@ struct NamedClusters {
     clusters: BTreeMap<String, NamedCluster>,
 }
 
-/// The file: what it means, and its lines, which are changed in step.
+/// The parsed contents and the raw lines of the file, which are updated together.
 pub struct ClustersFile {
     path: PathBuf,
     lines: Vec<String>,
@@ -68,19 +67,17 @@ impl ClustersFile {
         self.named.current.as_deref().unwrap_or(LOCAL)
     }
 
-    /// All names.
     pub fn names(&self) -> BTreeSet<&str> {
         self.named.clusters.keys().map(String::as_str).chain([LOCAL]).collect()
     }
 
-    /// A name with the capitals that it has in the file.
+    /// Returns `name` as it is capitalized in the file.
     pub fn spelling(&self, name: &str) -> String {
         let names = self.names();
         let known = names.get(name).or(names.iter().find(|known| known.eq_ignore_ascii_case(name)));
         known.map_or(name, |known| known).to_owned()
     }
 
-    /// The cluster of this name.
     pub fn get(&self, name: &str) -> Result<NamedCluster, CliError> {
         let path = self.path.display();
         let message = match self.named.clusters.get(&self.spelling(name)) {
@@ -88,10 +85,12 @@ impl ClustersFile {
                 return Ok(named.clone());
             }
             None if name.eq_ignore_ascii_case(LOCAL) => return Ok(NamedCluster::default()),
-            Some(_) => format!("{path}: [clusters.{name}] needs either `url` or `data_dir`"),
+            Some(_) => {
+                format!("{path}: [clusters.{name}] must have exactly one of `url` and `data_dir`")
+            }
             None => format!(
-                "no cluster is named {name} in {path}, only {}; add it with `faasm use {} --cluster \
-                 http://HOST:PORT`",
+                "no cluster named {name} in {path} (available: {}); add it with `faasm use {} \
+                 --cluster http://HOST:PORT`",
                 Vec::from_iter(self.names()).join(", "),
                 hint::quote(name)
             ),
@@ -99,7 +98,7 @@ impl ClustersFile {
         Err(CliError::new(ExitCodes::Usage, message))
     }
 
-    /// Where a path in the file leads: from `~`, or from the file's folder.
+    /// Resolves a path from the file, relative to `~` or to the file's directory.
     pub fn path_to(&self, path: &Path) -> PathBuf {
         match path.strip_prefix("~") {
             Ok(rest) => home().join(rest),
@@ -107,7 +106,7 @@ impl ClustersFile {
         }
     }
 
-    /// Gives a cluster this name, and makes it the one in use.
+    /// Saves a cluster under this name, and makes it the current one.
     pub fn choose(&mut self, name: &str, cluster: NamedCluster) -> Result<(), CliError> {
         if self.get(name).ok().as_ref() != Some(&cluster) {
             self.drop_table(name);
@@ -122,7 +121,7 @@ impl ClustersFile {
         self.get(name).map(drop)
     }
 
-    /// Forgets a name. If it was in use, the local cluster is now.
+    /// Removes a name. If it was the current one, the local cluster becomes current.
     pub fn remove(&mut self, name: &str) -> Result<(), CliError> {
         if self.spelling(self.current()) == name {
             self.set_current(LOCAL);
@@ -130,12 +129,12 @@ impl ClustersFile {
         self.drop_table(name);
         match self.named.clusters.remove(name) {
             Some(_) => Ok(()),
-            None => Err(CliError::new(ExitCodes::Usage, format!("no cluster is saved as {name}"))),
+            None => Err(CliError::new(ExitCodes::Usage, format!("no saved cluster named {name}"))),
         }
     }
 
-    /// Writes the file for its owner alone. If its layout is one that changes of lines get wrong, such
-    /// as inline tables, it is written afresh.
+    /// Writes the file, readable only by its owner. If the line-based edits do not yield the
+    /// intended contents, for example with inline tables, the file is regenerated.
     pub fn save(&self) -> Result<(), CliError> {
         let edited = self.lines.join("\n");
         let is_right =
@@ -143,7 +142,7 @@ impl ClustersFile {
         let text = if is_right { edited } else { as_toml(&self.named)? };
         let folder = self.path.with_file_name("");
         std::fs::create_dir_all(&folder).map_err(|error| CliError::file(&folder, &error))?;
-        // A link into a folder of dotfiles stays one.
+        // Preserve a symbolic link, such as one into a dotfiles repository.
         secret::write(&self.path.canonicalize().unwrap_or(self.path.clone()), text.trim_end())
     }
 

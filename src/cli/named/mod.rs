@@ -1,6 +1,6 @@
-//! Clusters by name: `faasm use`, and which cluster a command goes to.
+//! Named clusters: `faasm use`, and the choice of the cluster that a command applies to.
 //!
-//! Precedence: options, environment, the cluster in use, the local one.
+//! In order of precedence: flags, the environment, the current named cluster, the local cluster.
 
 mod file;
 
@@ -27,14 +27,14 @@ Examples:
   faasm use local
   faasm use
 
-With --cluster, --data-dir, --token or --ca the name is saved or changed first, in
-~/.config/faasm/config.toml. For one command, --cluster NAME picks another cluster.")]
+With --cluster, --data-dir, --token or --ca, the name is first saved or updated in
+~/.config/faasm/config.toml. To use another cluster for a single command, pass --cluster NAME.")]
 pub struct UseArgs {
-    /// The cluster for later commands; `local` is the default one on this machine. Without a name all
-    /// are listed.
+    /// Cluster for subsequent commands; `local` is the default cluster on this machine. If omitted,
+    /// all names are listed.
     #[arg(value_parser = Name::new)]
     name: Option<Name>,
-    /// Forget the name; the cluster itself is not touched.
+    /// Remove the name, without affecting the cluster itself.
     #[arg(long, requires = "name")]
     remove: bool,
 }
@@ -52,8 +52,8 @@ pub fn is_named(globals: &GlobalArgs) -> Result<bool, CliError> {
     Ok(named.cluster.is_some() || named.data_dir.is_some() || variable("FAASM_DATA_DIR").is_some())
 }
 
-/// The options, completed from the environment and the file: `cluster` is then an address, or none for
-/// a data directory.
+/// Completes the flags from the environment and the configuration file. In the result, `cluster` is
+/// an address, or `None` if a data directory is used.
 pub fn resolve(globals: &GlobalArgs) -> Result<GlobalArgs, CliError> {
     let ClientCredentials { token, ca } = ClientCredentials::given(globals);
     let inherited = variable("FAASM_CLUSTER");
@@ -86,7 +86,7 @@ pub fn resolve(globals: &GlobalArgs) -> Result<GlobalArgs, CliError> {
     })
 }
 
-/// Lists, saves, chooses or forgets a name.
+/// Lists, saves, selects or removes a name.
 pub fn run(globals: &GlobalArgs, args: &UseArgs) -> Result<(), CliError> {
     let mut file = ClustersFile::load()?;
     if let Some(name) = &args.name {
@@ -102,14 +102,15 @@ pub fn run(globals: &GlobalArgs, args: &UseArgs) -> Result<(), CliError> {
     for name in ["FAASM_CLUSTER", "FAASM_DATA_DIR", "FAASM_TOKEN", "FAASM_CA"] {
         if variable(name).is_some() {
             out::note(format_args!(
-                "faasm: warning: {name} is set and overrides this: `unset {name}`"
+                "faasm: warning: {name} is set and takes precedence; run `unset {name}`"
             ));
         }
     }
     list(globals, &file)
 }
 
-/// A cluster with what was typed. One at another place does not inherit the token.
+/// Applies the flags to a saved cluster. A cluster whose location changes does not inherit the
+/// token.
 fn changed(
     globals: &GlobalArgs,
     before: Result<NamedCluster, CliError>,
@@ -119,7 +120,10 @@ fn changed(
     let data_dir = globals.data_dir.as_deref().map(absolute).transpose()?;
     let mut cluster = match (before, &url, &data_dir) {
         (_, Some(_), Some(_)) => {
-            return Err(CliError::new(ExitCodes::Usage, "give --cluster or --data-dir, not both"));
+            return Err(CliError::new(
+                ExitCodes::Usage,
+                "--cluster and --data-dir cannot be used together",
+            ));
         }
         (before, None, None) => before?,
         (Ok(before), ..) if before.url == url && before.data_dir == data_dir => before,

@@ -10,10 +10,9 @@ use crate::net::CertificateAuthority;
 use crate::wire::members::TokenHash;
 use crate::wire::token;
 
-/// The id of the first node.
 const FIRST: NodeId = NodeId(1);
 
-/// Makes a cluster of one: its id, its authority, this node's certificate, the admin's token.
+/// Creates a one-node cluster: its id, its CA, the node's certificate and the admin token.
 pub fn make(
     home: &NodeDirectory,
     name: &str,
@@ -23,7 +22,7 @@ pub fn make(
     let failed = |error: crate::net::IdentityError| CliError::local(error.to_string());
     let cluster = ClusterId::random();
     let certs = home.certs();
-    // Over what a start that was broken off left: nobody has seen it.
+    // Certificates left by an interrupted bootstrap were never used.
     let _gone = std::fs::remove_dir_all(&certs);
     let authority = CertificateAuthority::create(cluster).map_err(failed)?;
     let mut addrs = vec![http.ip(), quic.ip()];

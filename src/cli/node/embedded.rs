@@ -17,21 +17,20 @@ use crate::cli::sdk::cache::ScratchFolder;
 use crate::config::{NodeConfig, NodeOptions};
 use crate::node::Node;
 
-/// Longest time until it takes calls: it has only itself to elect.
+/// Generous, because the node only has to elect itself.
 const READY: Duration = Duration::from_secs(30);
-/// Pause between two looks whether it does.
 const LOOK: Duration = Duration::from_millis(10);
-/// Longest time for its stop. Nothing that it could lose is kept anyway.
+/// Short, because the node's data is discarded anyway.
 const STOP: Duration = Duration::from_millis(200);
 
-/// A node on free ports of loopback. Its functions, state and files end when this is dropped.
+/// A node on free loopback ports. Its functions, state and files are deleted when this is dropped.
 pub struct EmbeddedNode {
     running: Option<(Runtime, Node)>,
     folder: ScratchFolder,
 }
 
 impl EmbeddedNode {
-    /// Starts it, and waits until it takes calls.
+    /// Starts the node and waits until it accepts calls.
     pub fn start() -> Result<Self, CliError> {
         let _progress = Progress::step("starting a node");
         let folder = ScratchFolder::new()?;
@@ -43,31 +42,35 @@ impl EmbeddedNode {
         raise_file_limit();
         let runtime = control_runtime()?;
         let node = runtime.block_on(Node::start(config));
-        let node = node.map_err(|error| CliError::local(format!("no node starts: {error:#}")))?;
+        let node = node.map_err(|error| {
+            CliError::local(format!("failed to start a temporary node: {error:#}"))
+        })?;
 
         let client = ClusterClient::find(&globals(folder.path())?)?;
         let deadline = Instant::now() + READY;
         while let Err(error) = client.check_ready() {
             if Instant::now() > deadline {
-                return Err(CliError::local(format!("the node does not get ready: {error}")));
+                return Err(CliError::local(format!(
+                    "the temporary node did not become ready: {error}"
+                )));
             }
             runtime.block_on(async { tokio::time::sleep(LOOK).await });
         }
         Ok(Self { running: Some((runtime, node)), folder })
     }
 
-    /// Its data directory, by which clients find it.
+    /// The data directory, through which clients find the node.
     pub fn data_dir(&self) -> &Path {
         self.folder.path()
     }
 
-    /// What names it to a command.
+    /// The global flags that direct a command to this node.
     pub fn globals(&self) -> Result<GlobalArgs, CliError> {
         globals(self.data_dir())
     }
 }
 
-/// Names token and authority too: those in the environment are of another cluster.
+/// Also sets the token and the CA, because those in the environment belong to another cluster.
 fn globals(data_dir: &Path) -> Result<GlobalArgs, CliError> {
     let home = NodeDirectory::new(data_dir);
     let file = home.admin_token();

@@ -1,11 +1,11 @@
-//! What a node that bootstrapped or joined keeps in its data directory, so that it is started
-//! again by `faasm node --data-dir D` alone.
+//! The files that a node saves after bootstrapping or joining, so that `faasm node --data-dir D`
+//! suffices to restart it.
 //!
 //! ```text
-//! D/cluster.toml    the cluster as it was when this node came to it
-//! D/node.toml       which of its nodes this is; written last
-//! D/certs/          certificate, key, authority
-//! D/admin.token     of a node that bootstrapped: the first admin's token
+//! D/cluster.toml    the cluster definition at the time when this node joined
+//! D/node.toml       this node's id; written last
+//! D/certs/          its certificate and key, and the CA certificate
+//! D/admin.token     the initial admin token, on the node that bootstrapped
 //! ```
 
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use crate::cli::exit::CliError;
 use crate::config::{ClusterConfig, read_toml};
 use crate::id::NodeId;
 
-/// Where things are in the data directory of one node.
+/// The layout of a node's data directory.
 pub struct NodeDirectory {
     root: PathBuf,
 }
@@ -29,22 +29,18 @@ struct DirectoryState {
 }
 
 impl NodeDirectory {
-    /// The home in this directory.
     pub fn new(root: &Path) -> Self {
         Self { root: root.to_owned() }
     }
 
-    /// The directory.
     pub fn root(&self) -> &Path {
         &self.root
     }
 
-    /// The certificates.
     pub fn certs(&self) -> PathBuf {
         crate::config::certs_dir(&self.root)
     }
 
-    /// The first admin's token.
     pub fn admin_token(&self) -> PathBuf {
         self.root.join("admin.token")
     }
@@ -57,7 +53,8 @@ impl NodeDirectory {
         self.root.join("node.toml")
     }
 
-    /// What was kept; `None` in a directory of nobody.
+    /// Loads the cluster definition and the node's id; `None` if the node has not bootstrapped or
+    /// joined.
     pub fn load(&self) -> Result<Option<(ClusterConfig, NodeId)>, CliError> {
         let path = self.which();
         if !path.exists() {
@@ -70,7 +67,6 @@ impl NodeDirectory {
         Ok(Some((cluster, NodeId(which.id))))
     }
 
-    /// Keeps it.
     pub fn save(&self, cluster: &ClusterConfig, node: NodeId) -> Result<(), CliError> {
         let text = |error: toml::ser::Error| CliError::local(error.to_string());
         write_whole(&self.cluster(), toml::to_string(cluster).map_err(text)?.as_bytes())?;

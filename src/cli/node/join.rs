@@ -1,4 +1,4 @@
-//! `faasm node --join`: a further node of a running cluster.
+//! `faasm node --join`: adds a node to a running cluster.
 
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
@@ -15,19 +15,16 @@ use crate::config::{ClusterConfig, NodeAddress};
 use crate::id::NodeId;
 use crate::net::{NewKey, NodeIdentity, authority_hash};
 
-/// What a node joins with.
 pub struct JoinArguments<'a> {
     /// HTTP address of a member.
     pub member: &'a str,
-    /// The join token, or a file that holds it.
+    /// The join token, or a file that contains it.
     pub token: &'a str,
-    /// The node whose place it takes.
     pub replaces: Option<NodeId>,
-    /// Where it will listen.
     pub listen: &'a ListenAddresses,
 }
 
-/// Asks a member to be let in, and keeps what it answers.
+/// Sends a join request to a member, and saves the certificate and membership from its response.
 pub fn join(
     home: &NodeDirectory,
     joining: &JoinArguments<'_>,
@@ -36,7 +33,7 @@ pub fn join(
     let token = read_token(joining.token)?;
     let key = keep_key(home)?;
     let base = address::base_url(joining.member)?;
-    // Also in the clear: another cluster may have that address.
+    // Verify the CA even for plain HTTP, because another cluster may be using that address.
     let authority = authority(&base, &token)?;
     let client = if base.starts_with("https://") {
         ClusterClient::over_tls(&base, TlsTrust::Authority(&authority))?
@@ -53,7 +50,8 @@ pub fn join(
     keep(home, key, client.join(&request)?)
 }
 
-/// The node's key, made once: who asks again with the same key gets the same id.
+/// The key is saved before the request, because a retry with the same key receives the same node
+/// id.
 fn keep_key(home: &NodeDirectory) -> Result<NewKey, CliError> {
     let failed = |error: crate::net::IdentityError| CliError::local(error.to_string());
     let path = home.root().join("join-key.pem");
@@ -88,7 +86,7 @@ fn keep(
         nodes,
     };
     home.save(&config, node)?;
-    // The key is beside its certificate now.
+    // The key is now stored with its certificate.
     let _gone = std::fs::remove_file(home.root().join("join-key.pem"));
     Ok((config, node))
 }
@@ -99,25 +97,27 @@ fn place(view: &MemberPlaceView) -> Result<NodeAddress, CliError> {
 }
 
 fn strange(what: &str) -> CliError {
-    let message = format!("the member's answer makes no sense (`{what}`): is it another version?");
+    let message =
+        format!("invalid join response (`{what}`); the member may be running a different version");
     CliError::new(ExitCodes::Unreachable, message)
 }
 
-/// The token itself, or the one in the file that is named.
+/// Accepts a join token, or the path of a file that contains one.
 fn read_token(given: &str) -> Result<String, CliError> {
     let why = match token::resolve(given) {
         Ok(token) if token.starts_with("faasm_join_") => return Ok(token),
-        Ok(_) => "it does not begin with faasm_join_".to_owned(),
+        Ok(_) => "it does not start with faasm_join_".to_owned(),
         Err(error) => error.message,
     };
     let message = format!(
-        "--token is no join token (`faasm nodes token` prints one), and no file that holds one: {why}"
+        "--token is neither a join token (see `faasm nodes token`) nor a file that contains \
+         one: {why}"
     );
     Err(CliError::new(ExitCodes::Usage, message))
 }
 
-/// The authority that the member shows, if it is the one that the token names: before anything
-/// is trusted, and before the token is sent.
+/// Downloads the member's CA certificate and checks it against the hash in the token. This happens
+/// before the member is trusted and before the token is sent.
 fn authority(base: &str, token: &str) -> Result<String, CliError> {
     let pem = ClusterClient::over_tls(base, TlsTrust::Anybody)?.ca_certs()?;
     let pem = String::from_utf8(pem).map_err(|_| strange("CA certificate"))?;
@@ -127,9 +127,9 @@ fn authority(base: &str, token: &str) -> Result<String, CliError> {
         return Ok(pem);
     }
     let message = format!(
-        "the authority of {base} is not the one that the token names: it is another cluster, or \
-         its authority was replaced since (`faasm cert rotate --authority`), which voids all join \
-         tokens; make a new one with `faasm nodes token`"
+        "the CA of {base} does not match the join token: either it is a different cluster, or \
+         the CA has been rotated (`faasm cert rotate --authority`), which invalidates all join \
+         tokens; create a new token with `faasm nodes token`"
     );
     Err(CliError::new(ExitCodes::Refused, message))
 }

@@ -1,4 +1,4 @@
-//! Where a node listens that is not in a cluster file.
+//! The listen addresses of a node that does not use a cluster file.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
@@ -8,17 +8,14 @@ use clap::Args;
 
 use crate::cli::exit::{CliError, ExitCodes};
 
-/// Port for clients when none is named.
 const HTTP_PORT: u16 = 7001;
-/// Port for other nodes when none is named.
 const QUIC_PORT: u16 = 7101;
-/// How long a node that was killed may still hold its addresses: the system takes its memory first.
+/// How long a killed node may still hold its addresses, because the kernel frees its memory first.
 const LET_GO: Duration = Duration::from_secs(3);
-/// Pause between two looks whether it does.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// Waits until no other process has these addresses, HTTP and QUIC, but not for long: who listens on
-/// them then says what is wrong.
+/// Waits briefly until both addresses are free. If they remain in use, the subsequent bind reports
+/// the error.
 pub fn wait_until_free(http: SocketAddr, quic: SocketAddr) {
     let taken =
         |bound: std::io::Result<()>| bound.is_err_and(|error| error.kind() == ErrorKind::AddrInUse);
@@ -31,23 +28,23 @@ pub fn wait_until_free(http: SocketAddr, quic: SocketAddr) {
     }
 }
 
-/// Where to listen.
+/// Listen addresses.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ListenAddresses {
-    /// The address by which other nodes and clients reach this one [default: 127.0.0.1].
+    /// IP address at which other nodes and clients reach this node [default: 127.0.0.1].
     #[arg(long, value_name = "IP")]
     pub listen: Option<IpAddr>,
-    /// Where it listens for clients; port 0 picks a free one [default: the address above, 7001].
+    /// Address for clients; port 0 picks a free port [default: the --listen address, port 7001].
     #[arg(long, value_name = "IP:PORT")]
     pub http: Option<SocketAddr>,
-    /// Where it listens for other nodes; port 0 picks a free one [default: the address above,
+    /// Address for other nodes; port 0 picks a free port [default: the --listen address, port
     /// 7101].
     #[arg(long, value_name = "IP:PORT")]
     pub quic: Option<SocketAddr>,
 }
 
 impl ListenAddresses {
-    /// The addresses, HTTP and QUIC, with free ports picked where 0 was asked for.
+    /// Returns the HTTP and QUIC addresses, with port 0 replaced by a free port.
     pub fn resolve(&self) -> Result<(SocketAddr, SocketAddr), CliError> {
         let ip = self.listen.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
         let http = self.http.unwrap_or(SocketAddr::new(ip, HTTP_PORT));
@@ -55,8 +52,8 @@ impl ListenAddresses {
         for (option, address) in [("--http", http), ("--quic", quic)] {
             if address.ip().is_unspecified() {
                 let message = format!(
-                    "{option} {address}: name the address by which other nodes reach this one, \
-                     for they are told it"
+                    "{option} {address}: a wildcard address cannot be advertised to other \
+                     nodes; use the address at which they reach this node"
                 );
                 return Err(CliError::new(ExitCodes::Usage, message));
             }
@@ -64,7 +61,7 @@ impl ListenAddresses {
         wait_until_free(http, quic);
         let free = |address: SocketAddr, bound: std::io::Result<SocketAddr>| {
             bound.map_err(|error| {
-                let message = format!("{address} cannot be listened on: {error}");
+                let message = format!("failed to listen on {address}: {error}");
                 CliError::local(message)
             })
         };
@@ -95,7 +92,7 @@ mod tests {
         assert!(error.message.contains("--http 0.0.0.0"), "{error}");
         let held = UdpSocket::bind("127.0.0.1:0").unwrap();
         let taken = ListenAddresses { quic: held.local_addr().ok(), ..listen };
-        assert!(taken.resolve().unwrap_err().message.contains("cannot be listened on"));
+        assert!(taken.resolve().unwrap_err().message.contains("failed to listen on"));
     }
 
     #[test]

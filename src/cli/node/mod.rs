@@ -1,4 +1,4 @@
-//! `faasm node`: runs one node until it is told to stop.
+//! `faasm node`: runs one node until it receives a stop signal.
 
 mod bootstrap;
 pub mod embedded;
@@ -22,14 +22,14 @@ use crate::node::{Node, NodeEnding};
 use crate::telemetry::allocator;
 use crate::telemetry::{self, LogFormat};
 
-/// Descriptors that there is room for from the start, at 8 bytes each.
+/// The initial size of the file descriptor table, at 8 bytes per entry.
 const DESCRIPTORS: i32 = 1 << 14;
-/// Time that calls under way get to end when the node is told to stop.
+/// How long running calls get to complete when the node is stopped.
 pub const STOP_GRACE: Duration = Duration::from_secs(10);
-/// What a stop may take on top of that, by the bounds of its steps and some, before the process ends
-/// anyway: most of it is for handing over records and outputs.
+/// How much longer the shutdown may take before the process exits anyway: the sum of the limits of
+/// its steps, plus a margin. Most of it is for handing over records and outputs.
 pub const STOP_MARGIN: Duration = Duration::from_secs(12);
-/// What tasks that nobody waits for may take at the very end.
+/// How long detached tasks get to finish when the runtime shuts down.
 const RUNTIME_GRACE: Duration = Duration::from_secs(1);
 
 /// Arguments of `faasm node`.
@@ -41,54 +41,55 @@ Examples:
   faasm node --data-dir /var/lib/faasm
   faasm node --config cluster/local.toml --id 1 --data-dir /var/lib/faasm
 
-The first one begins a cluster and writes the admin's token to admin.token in its data directory;
-the second one joins it with a token that `faasm nodes token` prints. A node that did either is
-started again by the third. The fourth is for clusters whose nodes are all named in a file.
+The first example creates a cluster and writes the admin token to admin.token in the data directory.
+The second joins that cluster with a token from `faasm nodes token`. The third restarts either node.
+The fourth is for clusters whose nodes are all listed in a file.
 
-The log goes to stderr; FAASM_LOG filters it, as in FAASM_LOG=info,faasm::calls=debug. SIGTERM and
-SIGINT stop the node: running calls get 10 s to end. A second one ends it at once.")]
+The log is written to stderr and filtered by FAASM_LOG, for example FAASM_LOG=info,faasm::calls=debug.
+SIGTERM or SIGINT stops the node, giving running calls 10 s to complete. A second signal stops it
+immediately.")]
 pub struct NodeArgs {
-    /// What the cluster is.
+    /// Cluster file that lists all nodes.
     #[arg(long, value_name = "FILE", requires = "id", conflicts_with_all = ["bootstrap", "join"])]
     config: Option<PathBuf>,
-    /// Which of its nodes this is.
+    /// Id of this node in the cluster file.
     #[arg(long, value_name = "N", requires = "config")]
     id: Option<NodeId>,
-    /// Begin a new cluster, unless the data directory is of one already.
+    /// Create a new cluster, unless the data directory already belongs to one.
     #[arg(long, conflicts_with = "join")]
     bootstrap: bool,
-    /// The new cluster's name.
+    /// Name of the new cluster.
     #[arg(long, value_name = "NAME", requires = "bootstrap", default_value = "faasm")]
     name: String,
-    /// Join a cluster through this member's HTTP address, unless the data directory is of a node
-    /// already; --token is the join token then, or a file that holds it [env: FAASM_JOIN_TOKEN].
+    /// Join a cluster through the HTTP address of a member, unless the data directory already
+    /// belongs to a node. Pass the join token, or a file that contains it, with --token [env:
+    /// FAASM_JOIN_TOKEN].
     #[arg(long, value_name = "ADDR")]
     join: Option<String>,
-    /// Take the place of this node, whose disk was lost: it is removed, and this one gets a new
-    /// id.
+    /// Replace this node, whose disk was lost. It is removed, and the joining node gets a new id.
     #[arg(long, value_name = "N", requires = "join")]
     replace: Option<NodeId>,
     #[command(flatten)]
     listen: listen::ListenAddresses,
-    /// How log lines look.
+    /// Log format.
     #[arg(long, value_name = "FORMAT", ignore_case = true, default_value_t)]
     log: LogFormat,
-    /// Settings of the components, where they differ from the defaults that `faasm settings` prints.
+    /// File with node settings that override the defaults shown by `faasm settings`.
     #[arg(long, value_name = "FILE")]
     options: Option<PathBuf>,
-    /// Send traces to this collector, by OTLP over HTTP, as in localhost:4318.
+    /// Export traces to this OTLP/HTTP collector, such as localhost:4318.
     #[arg(long, value_name = "URL")]
     otlp: Option<OtlpEndpoint>,
-    /// Leave the session of the process that started it (`faasm cluster up` does).
+    /// Detach from the session of the parent process (used by `faasm cluster up`).
     #[arg(long, hide = true)]
     detach: bool,
 }
 
-/// Runs the node.
 pub fn run(globals: &GlobalArgs, args: &NodeArgs) -> Result<(), CliError> {
     if args.detach {
-        rustix::process::setsid()
-            .map_err(|error| CliError::local(format!("no session of its own: {error}")))?;
+        rustix::process::setsid().map_err(|error| {
+            CliError::local(format!("failed to create a process session: {error}"))
+        })?;
     }
     let config = config(globals, args)?;
     telemetry::init_log(config.node, args.log)
@@ -112,20 +113,20 @@ fn control_runtime() -> Result<tokio::runtime::Runtime, CliError> {
         .thread_name("control")
         .enable_all()
         .build()
-        .map_err(|error| CliError::local(format!("no threads for the node: {error}")))
+        .map_err(|error| CliError::local(format!("failed to start the node's threads: {error}")))
 }
 
-/// Threads of the control runtime: half the cores, and one on small machines. There a second one
-/// mostly adds hand-overs between threads (docs/performance.md has the measurement).
+/// The number of threads of the control runtime: half the cores, but at least one. On small
+/// machines a second thread mostly adds handoffs between threads (measured in docs/performance.md).
 fn control_workers() -> usize {
     std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).max(1))
 }
 
-/// Reads and checks what the node is started with.
+/// Loads and validates the node's configuration.
 fn config(globals: &GlobalArgs, args: &NodeArgs) -> Result<NodeConfig, CliError> {
     let usage = |message: String| CliError::new(ExitCodes::Usage, message);
     let data_dir = globals.data_dir.clone().ok_or_else(|| {
-        usage("name the directory where the node keeps its data: --data-dir D".to_owned())
+        usage("missing --data-dir, the directory in which the node stores its data".to_owned())
     })?;
     let (cluster, node) = match (&args.config, args.id) {
         (Some(file), Some(id)) => (configured(file, id)?, id),
@@ -139,19 +140,19 @@ fn config(globals: &GlobalArgs, args: &NodeArgs) -> Result<NodeConfig, CliError>
     Ok(NodeConfig { cluster, node, data_dir, options })
 }
 
-/// A cluster file that names this node.
+/// Loads a cluster file and checks that it lists this node.
 fn configured(file: &Path, id: NodeId) -> Result<ClusterConfig, CliError> {
     let usage = |message: String| CliError::new(ExitCodes::Usage, message);
     let cluster = ClusterConfig::load(file).map_err(|error| usage(error.to_string()))?;
     if cluster.node(id).is_none() {
         let ids: Vec<String> = cluster.nodes.iter().map(|n| NodeId(n.id).to_string()).collect();
         let (file, ids) = (file.display(), ids.join(", "));
-        return Err(usage(format!("{file} has no node {id}: its nodes are {ids}")));
+        return Err(usage(format!("{file} does not list node {id}; its nodes are {ids}")));
     }
     Ok(cluster)
 }
 
-/// What the data directory says, or what is made now: a new cluster, or a place in one.
+/// Loads the node's membership from its data directory, or else bootstraps or joins a cluster.
 fn at_home(
     globals: &GlobalArgs,
     args: &NodeArgs,
@@ -162,18 +163,18 @@ fn at_home(
     }
     if ClusterDirectory::new(home.root()).is_made_by_up() {
         let message = format!(
-            "{} holds a whole cluster, which `faasm cluster up --data-dir {}` starts; a new node needs \
-             an empty directory",
+            "{} contains a local cluster; start it with `faasm cluster up --data-dir {}`, or \
+             use an empty directory for a new node",
             home.root().display(),
             hint::quote(home.root())
         );
         return Err(CliError::new(ExitCodes::Usage, message));
     }
-    // Before a place in a cluster is taken that this directory could not fill.
+    // Check this before joining, so that the cluster does not gain a member that cannot start.
     if (args.bootstrap || args.join.is_some()) && crate::node::has_started(home.root()) {
         let message = format!(
-            "{} has the data of a node that was started with --config: start it so again, or name \
-             an empty directory for a new node",
+            "{} contains the data of a node that was started with --config; restart it with \
+             --config, or use an empty directory for a new node",
             home.root().display()
         );
         return Err(CliError::local(message));
@@ -184,8 +185,8 @@ fn at_home(
     if let Some(member) = &args.join {
         let from = address::variable("FAASM_JOIN_TOKEN");
         let token = globals.token.clone().or(from).ok_or_else(|| {
-            let message = "a node joins with a token: `faasm nodes token` on the cluster prints \
-                           one for --token";
+            let message =
+                "missing join token; create one with `faasm nodes token` and pass it with --token";
             CliError::new(ExitCodes::Usage, message)
         })?;
         let token = token.as_str();
@@ -193,45 +194,45 @@ fn at_home(
         return join::join(home, &join::JoinArguments { member, token, replaces, listen });
     }
     let message = format!(
-        "{} is the directory of no node yet: begin a cluster with --bootstrap, join one with \
-         --join ADDR --token TOKEN, or name a cluster file with --config and --id",
+        "{} does not belong to a node yet; create a cluster with --bootstrap, join one with \
+         --join ADDR --token TOKEN, or use a cluster file with --config and --id",
         home.root().display()
     );
     Err(CliError::new(ExitCodes::Usage, message))
 }
 
-/// The file in a node's directory that says that the cluster has removed it.
+/// The marker file in a node's data directory that records its removal from the cluster.
 pub const REMOVED: &str = "removed";
 
-/// The node's life, from its start to its stop.
+/// Starts the node, runs it until it is signaled, removed or fails, and stops it.
 async fn live(config: NodeConfig) -> Result<(), CliError> {
-    // Before the node starts: a signal during the start must not be lost.
+    // Install the handlers first, so that a signal during startup is not lost.
     let mut stop = StopSignals::new()?;
     let id = config.node;
     let removed = config.data_dir.join(REMOVED);
     let node = tokio::select! {
         started = Node::start(config) => {
-            started.map_err(|error| CliError::local(format!("{id} could not start: {error:#}")))?
+            started.map_err(|error| CliError::local(format!("failed to start node {id}: {error:#}")))?
         }
         name = stop.next() => {
-            tracing::info!("{name} during the start: ending");
+            tracing::info!("received {name} during startup; exiting");
             return Ok(());
         }
     };
-    tracing::info!(http = %node.http(), "the node serves");
+    tracing::info!(http = %node.http(), "node started");
     let mut ended = Ok(());
     tokio::select! {
-        name = stop.next() => tracing::info!("{name}: stopping"),
+        name = stop.next() => tracing::info!("received {name}; stopping"),
         ending = node.ends() => match ending {
             NodeEnding::Removed => {
-                tracing::info!("{id} was removed from the cluster: stopping");
+                tracing::info!("node {id} was removed from the cluster; stopping");
                 if let Err(error) = std::fs::write(&removed, "") {
-                    tracing::warn!(%error, "{} could not be written", removed.display());
+                    tracing::warn!(%error, "failed to write {}", removed.display());
                 }
             }
             NodeEnding::Failed(why) => {
-                tracing::error!(%why, "the node cannot go on: stopping");
-                ended = Err(CliError::local(format!("{id} stopped: {why}")));
+                tracing::error!(%why, "fatal error; stopping");
+                ended = Err(CliError::local(format!("node {id} stopped: {why}")));
             }
         },
     }
@@ -239,9 +240,9 @@ async fn live(config: NodeConfig) -> Result<(), CliError> {
     tokio::select! {
         stopped = stopping => match stopped {
             Ok(()) => tracing::info!("stopped"),
-            Err(_) => tracing::warn!("the stop took too long: ending anyway"),
+            Err(_) => tracing::warn!("shutdown timed out; exiting anyway"),
         },
-        name = stop.next() => tracing::warn!("{name} again: ending at once"),
+        name = stop.next() => tracing::warn!("received {name} again; exiting immediately"),
     }
     ended
 }
@@ -254,7 +255,7 @@ struct StopSignals {
 
 impl StopSignals {
     fn new() -> Result<Self, CliError> {
-        let failed = |error| CliError::local(format!("signals cannot be heard: {error}"));
+        let failed = |error| CliError::local(format!("failed to install signal handlers: {error}"));
         Ok(Self {
             terminate: signal(SignalKind::terminate()).map_err(failed)?,
             interrupt: signal(SignalKind::interrupt()).map_err(failed)?,
@@ -269,17 +270,19 @@ impl StopSignals {
     }
 }
 
-/// Connections are files: raises the limit to what the system allows.
+/// Raises the soft limit on open files to the hard limit, because each connection uses a
+/// descriptor.
 fn raise_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
     if let Err(error) = setrlimit(Resource::Nofile, raised) {
-        tracing::warn!(%error, "the limit of open files stays at {:?}", limit.current);
+        tracing::warn!(%error, "failed to raise the limit on open files from {:?}", limit.current);
     }
 }
 
-/// Has the kernel make its table of descriptors now, while there is only one thread. With more, whoever opens the
-/// 64th file waits some 10 ms for the table to grow, and so at each doubling.
+/// Grows the kernel's descriptor table while the process has only one thread. With several threads,
+/// opening the 64th file blocks for about 10 ms while the table grows, and so does each later
+/// doubling.
 fn reserve_descriptors() {
     let allowed = getrlimit(Resource::Nofile).current.and_then(|most| i32::try_from(most).ok());
     let last = allowed.map_or(DESCRIPTORS, |most| most.min(DESCRIPTORS)) - 1;

@@ -9,18 +9,18 @@ use crate::cli::exit::{CliError, ExitCodes};
 use crate::cli::progress::Progress;
 use crate::cli::{GlobalArgs, out};
 use crate::id::NodeId;
+use crate::plural::counted;
 
-/// Between two looks at a node that drains.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Tells a node to drain, and waits until nothing of the cluster depends on it.
+/// Drains a node, and waits until nothing in the cluster depends on it.
 pub fn drain(globals: &GlobalArgs, node: NodeId, within: Duration) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
     drain_and_wait(&client, node, within)?;
     say(globals, node, "drained")
 }
 
-/// Lets a node take calls again.
+/// Returns a drained node to service.
 pub fn undrain(globals: &GlobalArgs, node: NodeId) -> Result<(), CliError> {
     let view = ClusterClient::find(globals)?.set_draining(node, false)?;
     say(globals, node, &view.state)
@@ -57,48 +57,53 @@ fn drain_and_wait(client: &ClusterClient, node: NodeId, within: Duration) -> Res
             return Ok(());
         }
         let state = client.drain_status(&view.http)?;
-        progress.say(format!(
-            "draining {node}: {} calls, {} blobs and {} shards are left",
-            state.calls, state.blobs, state.shards
-        ));
-        // Twice: a request that came before the node knew may not be a call yet.
+        progress.say(format!("draining {node}: waiting for {}", remaining_work(&state)));
+        // Require two idle polls: a request that arrived before the node started draining may not
+        // have become a call yet.
         let was_idle = std::mem::replace(&mut idle, is_idle(&state));
         if was_idle && idle {
             return Ok(());
         }
         if Instant::now() > deadline {
             let message = format!(
-                "{node} drains, but is not done after {} s: {} calls run there, {} blobs have no \
-                 other copy, {} shards of the state are still to be copied{}; wait on with the \
-                 same command; {}",
+                "node {node} is still draining after {} s, waiting for {}{}; repeat the command to \
+                 keep waiting; {}",
                 within.as_secs(),
-                state.calls,
-                state.blobs,
-                state.shards,
-                if state.voter { ", and it still votes" } else { "" },
+                remaining_work(&state),
+                if state.voter { ", and it is still a voter" } else { "" },
                 otherwise(node, &state)
             );
             return Err(CliError::new(ExitCodes::TimedOut, message));
         }
         if interrupt.wait(LOOK) {
-            let message = format!("interrupted; {node} drains on: `faasm nodes undrain {node}`");
+            let message = format!(
+                "interrupted; node {node} continues to drain until `faasm nodes undrain {node}`"
+            );
             return Err(CliError::local(message));
         }
     }
 }
 
-/// What can be done instead of waiting: a node is not given up for what others only lack room for.
+fn remaining_work(state: &SelfView) -> String {
+    let (blobs, shards) = (counted(state.blobs, "blob"), counted(state.shards, "shard"));
+    format!("{} to complete, and {blobs} and {shards} to be copied", counted(state.calls, "call"))
+}
+
+/// Suggests an alternative to waiting. Forced removal is not suggested while data remains, because
+/// the other nodes may merely lack disk space.
 fn otherwise(node: NodeId, state: &SelfView) -> String {
     match state.blobs + state.shards {
-        0 => format!("`faasm nodes remove {node} --force` does not wait for its calls"),
+        0 => {
+            format!("`faasm nodes remove {node} --force` removes it without waiting for its calls")
+        }
         _ => format!(
-            "do the disks of the others have room? Their logs say why they take no copies, and `faasm \
-             nodes undrain {node}` lets it work on"
+            "check the free disk space and the logs of the other nodes to see why they accept \
+             no replicas, or return the node to service with `faasm nodes undrain {node}`"
         ),
     }
 }
 
-/// Whether nothing of the cluster depends on a node.
+/// Whether nothing in the cluster depends on the node.
 fn is_idle(state: &SelfView) -> bool {
     let left = state.calls + state.blobs + state.shards;
     state.draining && !state.voter && left == 0
@@ -106,5 +111,5 @@ fn is_idle(state: &SelfView) -> bool {
 
 fn say(globals: &GlobalArgs, node: NodeId, state: &str) -> Result<(), CliError> {
     let view = ChangedView { node: node.to_string(), state: state.to_owned() };
-    out::report(globals, &view, format!("{node} is {state}"))
+    out::report(globals, &view, format!("Node {node} is {state}"))
 }

@@ -30,7 +30,7 @@ pub struct NodesArgs {
 
 #[derive(Debug, Subcommand)]
 enum NodesCommand {
-    /// Print a join token, with which new nodes come in; list or revoke the open ones.
+    /// Create, list or revoke the tokens with which new nodes join.
     #[command(after_help = "\
 Examples:
   faasm nodes token
@@ -38,61 +38,61 @@ Examples:
   faasm nodes token --list
   faasm nodes token --revoke 0123456789ab")]
     Token {
-        /// How long it is good for.
+        /// How long the token is valid.
         #[arg(long, value_name = "TIME", default_value = "24h", value_parser = parse_duration)]
         expires: Duration,
-        /// How many nodes it lets in.
+        /// Number of nodes that can join with the token.
         #[arg(long, value_name = "N", default_value_t = 1)]
         uses: u32,
-        /// List the open tokens by name instead.
+        /// List the valid tokens by name instead.
         #[arg(long, conflicts_with = "revoke")]
         list: bool,
-        /// Revoke the token of this name instead.
+        /// Revoke the token with this name instead.
         #[arg(long, value_name = "NAME")]
         revoke: Option<String>,
     },
-    /// Take a node out of service: no new calls; its running calls, its vote and its blobs leave.
+    /// Take a node out of service: stop placing calls on it, wait for its running calls, and move
+    /// its vote and data to other nodes.
     #[command(after_help = "\
 Example:
   faasm nodes drain n3 --timeout 10m
 
-Returns when nothing depends on the node any more; it may be stopped or removed then.")]
+Returns once nothing depends on the node, which can then be stopped or removed.")]
     Drain {
-        /// Which.
+        /// Node to drain.
         node: NodeId,
-        /// Longest time to wait for that.
+        /// Maximum time to wait for the node to drain.
         #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
         timeout: Duration,
     },
-    /// Let a node that was drained take calls again.
+    /// Return a drained node to service.
     #[command(after_help = "\
 Example:
   faasm nodes undrain n3")]
     Undrain {
-        /// Which.
+        /// Node to return to service.
         node: NodeId,
     },
-    /// Remove a node for ever, drained first if it is up.
+    /// Remove a node permanently, draining it first if it is up.
     #[command(after_help = "\
 Examples:
   faasm nodes remove n3
   faasm nodes remove n3 --force
 
-Its id is never given again, and its certificate is void at once. To come back it joins with an
-empty data directory.")]
+The node's id is never reused, and its certificate is revoked immediately. To add the machine again,
+join with an empty data directory.")]
     Remove {
-        /// Which.
+        /// Node to remove.
         node: NodeId,
-        /// Longest time to wait for it to be drained.
+        /// Maximum time to wait for the node to drain.
         #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
         timeout: Duration,
-        /// Do not drain: what runs there ends.
+        /// Skip draining, and abort the calls that are running on the node.
         #[arg(long)]
         force: bool,
     },
 }
 
-/// Runs `faasm nodes`.
 pub fn run(globals: &GlobalArgs, args: &NodesArgs) -> Result<(), CliError> {
     match &args.command {
         None => list(globals),
@@ -107,12 +107,12 @@ pub fn run(globals: &GlobalArgs, args: &NodesArgs) -> Result<(), CliError> {
     }
 }
 
-/// Lists the nodes, as the first one that answers sees them.
+/// Lists the nodes as seen by the first node that responds.
 fn list(globals: &GlobalArgs) -> Result<(), CliError> {
     let nodes = ClusterClient::find(globals)?.nodes()?;
     let leader = or_dash(nodes.leader.as_ref());
     let seen = format!(
-        "as {} sees them; leader {leader}, term {}, applied {}",
+        "Reported by {}: leader {leader}, term {}, applied index {}",
         nodes.answered_by, nodes.term, nodes.applied
     );
     out::report(globals, &nodes, format!("{}\n\n{seen}", table(&nodes)))
@@ -157,7 +157,7 @@ mod tests {
             session: None,
             connected: false,
             rtt_us: Some(120),
-            error: Some("refused".into()),
+            error: Some("timeout".into()),
             quic: "127.0.0.1:2".into(),
             http: String::new(),
         };
@@ -171,7 +171,7 @@ mod tests {
         };
         let expected = "\
 NODE  SESSION  ROLE   CONNECTED  RTT    HTTP  QUIC         ERROR
-n1    -        voter  no         120µs  -     127.0.0.1:2  refused";
+n1    -        voter  no         120µs  -     127.0.0.1:2  timeout";
         assert_eq!(table(&view).to_string(), expected);
     }
 }

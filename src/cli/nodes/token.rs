@@ -8,14 +8,14 @@ use crate::cli::exit::CliError;
 use crate::cli::table::TextTable;
 use crate::cli::{GlobalArgs, out};
 
-/// Makes a join token and prints it.
+/// Creates a join token and prints it.
 pub fn make(globals: &GlobalArgs, expires: Duration, uses: u32) -> Result<(), CliError> {
     let request = TokenRequest { expires_s: expires.as_secs(), uses };
     let view = ClusterClient::find(globals)?.create_join_token(&request)?;
     out::report(globals, &view, &view.token)
 }
 
-/// Lists the open join tokens.
+/// Lists the join tokens that are still valid.
 pub fn list(globals: &GlobalArgs) -> Result<(), CliError> {
     let view = ClusterClient::find(globals)?.join_tokens()?;
     if globals.json {
@@ -32,7 +32,6 @@ pub fn list(globals: &GlobalArgs) -> Result<(), CliError> {
     out::line(table)
 }
 
-/// Revokes a join token.
 pub fn revoke(globals: &GlobalArgs, name: &str) -> Result<(), CliError> {
     let revoked = ClusterClient::find(globals)?.revoke_join_token(name)?;
     if globals.json { out::json(&revoked) } else { Ok(()) }

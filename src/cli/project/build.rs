@@ -1,4 +1,4 @@
-//! `faasm build`: from a project to its module.
+//! `faasm build`: compiles a project into a module.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
@@ -18,20 +18,21 @@ use crate::cli::{GlobalArgs, out, sdk};
 /// Arguments of `faasm build`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A project is a folder with sources in C or C++, a Cargo.toml, or a faasm.toml that names a command.
+A project is a directory with C or C++ sources, a Cargo.toml, or a faasm.toml with a build command.
 
 Examples:
   faasm build
   faasm build hello.c -o greeter.wasm")]
 pub struct BuildArgs {
-    /// A project's folder, or one source [default: the project that this folder is in].
+    /// Project directory or single source file [default: the project that contains the working
+    /// directory].
     path: Option<PathBuf>,
-    /// Where to put the module [default: NAME.wasm beside the sources].
+    /// Output file [default: NAME.wasm next to the sources].
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
 }
 
-/// Builds a project, and says where its module is.
+/// Builds a project and prints the path of its module.
 pub fn run(globals: &GlobalArgs, args: &BuildArgs) -> Result<(), CliError> {
     let project = Project::find(args.path.as_deref())?;
     let begun = Instant::now();
@@ -41,11 +42,11 @@ pub fn run(globals: &GlobalArgs, args: &BuildArgs) -> Result<(), CliError> {
     std::fs::write(path, &module).map_err(|error| CliError::file(path, &error))?;
     let path = path.strip_prefix(here).unwrap_or(path).to_string_lossy();
     let seconds = begun.elapsed().as_secs_f64();
-    let text = format!("built {path}: {} in {seconds:.1}s", size(module.len() as u64));
+    let text = format!("Built {path} ({}) in {seconds:.1}s", size(module.len() as u64));
     out::report(globals, &serde_json::json!({ "module": path, "size": module.len() }), text)
 }
 
-/// Builds a project, and returns its module. What the tools say goes to stderr.
+/// Builds a project and returns its module. The output of the build tools goes to stderr.
 pub fn module(project: &Project) -> Result<Vec<u8>, CliError> {
     match &project.recipe {
         BuildRecipe::Prebuilt => read_module(&project.module),
@@ -61,7 +62,7 @@ fn clang(project: &Project, sources: &[PathBuf]) -> Result<Vec<u8>, CliError> {
     let wrapper = if project.ranks.is_some() { "sdk/c/faasm-mpicc" } else { "sdk/c/faasm-cc" };
     let mut command = sdk::script(wrapper)?;
     command.args(console::colors_enabled_stderr().then_some("-fcolor-diagnostics"));
-    // The name of a file is not to be read as an option.
+    // Prevent file names from being parsed as options.
     command.args(sources.iter().map(|source| Path::new(".").join(source)));
     command.args(project.root.join("include").is_dir().then_some("-Iinclude"));
     command.args(&project.flags).arg("-o").arg(&module);
@@ -70,7 +71,7 @@ fn clang(project: &Project, sources: &[PathBuf]) -> Result<Vec<u8>, CliError> {
     read_module(&module)
 }
 
-/// A line that cargo prints with `--message-format json`, if it is about a program.
+/// A message of `cargo --message-format json` that reports an executable.
 #[derive(Deserialize)]
 struct CargoArtifact {
     executable: PathBuf,
@@ -85,10 +86,10 @@ fn cargo(project: &Project) -> Result<Vec<u8>, CliError> {
         lines.filter_map(|line| serde_json::from_slice(line).ok()).collect();
     match &programs[..] {
         [program] => read_module(&program.executable),
-        [] => Err(CliError::local("cargo built no program: a function needs a src/main.rs")),
+        [] => Err(CliError::local("cargo built no executable; a function needs a src/main.rs")),
         _ => Err(CliError::local(format!(
-            "cargo built {} programs: choose one with flags = [\"--bin\", \"NAME\"] under [build] \
-             in {MANIFEST}",
+            "cargo built {} executables; choose one with flags = [\"--bin\", \"NAME\"] under \
+             [build] in {MANIFEST}",
             programs.len()
         ))),
     }
@@ -104,15 +105,16 @@ fn shell(project: &Project, line: &str) -> Result<Vec<u8>, CliError> {
     finish(project, &mut command)?;
     if !project.module.exists() {
         return Err(CliError::local(format!(
-            "the build command did not make {}: name what it makes with module = \"FILE\" under \
-             [build] in {MANIFEST}",
+            "the build command did not create {}; specify its output with module = \"FILE\" \
+             under [build] in {MANIFEST}",
             project.module.display()
         )));
     }
     read_module(&project.module)
 }
 
-/// Runs a tool to its end, and returns its stdout. stdin is left for the function.
+/// Runs a build tool and returns its stdout. The tool does not get stdin, which is reserved for the
+/// function.
 fn finish(project: &Project, command: &mut Command) -> Result<Vec<u8>, CliError> {
     let ended = command.current_dir(&project.root).stdin(Stdio::null()).output();
     let Output { status, stdout, stderr } =
@@ -120,6 +122,6 @@ fn finish(project: &Project, command: &mut Command) -> Result<Vec<u8>, CliError>
     out::stderr(&stderr);
     match status.success() {
         true => Ok(stdout),
-        false => Err(CliError::local(format!("the build of {} failed", project.name.name))),
+        false => Err(CliError::local(format!("failed to build {}", project.name.name))),
     }
 }

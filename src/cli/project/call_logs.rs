@@ -1,4 +1,4 @@
-//! The logs of the calls that others make to the function of `faasm dev`.
+//! Shows the logs of calls that other clients make to the function of `faasm dev`.
 
 use std::collections::HashSet;
 use std::io::{BufRead, BufReader, Read};
@@ -13,18 +13,19 @@ use crate::cli::exit::CliError;
 use crate::cli::out;
 use crate::id::FunctionKey;
 
-/// Pause between two lists of calls; each is put together from all nodes.
+/// Each poll queries all nodes.
 const POLL: Duration = Duration::from_millis(500);
-/// Longest wait for a list: saves are not noticed meanwhile.
+/// Short, because file changes are not noticed during a poll.
 const LISTING: Duration = Duration::from_secs(2);
-/// The newest calls that are looked at. Nobody reads more.
+/// Only this many of the newest calls are considered.
 const NEWEST: usize = 100;
-/// Most logs that are followed at once; others wait.
+/// Further calls wait until a followed log ends.
 const MAX_FOLLOWED: usize = 16;
-/// Longer lines are broken, in bytes.
+/// Longer lines are split.
 const MAX_LINE: u64 = 64 << 10;
 
-/// Finds new calls of a function, and prints their logs on stderr, each line behind its call.
+/// Finds new calls of a function and prints their logs to stderr, prefixing each line with the call
+/// id.
 pub struct CallLogs {
     client: Arc<ClusterClient>,
     function: Option<FunctionKey>,
@@ -35,7 +36,6 @@ pub struct CallLogs {
 }
 
 impl CallLogs {
-    /// Follows nothing yet.
     pub fn new(client: ClusterClient) -> Self {
         Self {
             client: Arc::new(client),
@@ -53,12 +53,13 @@ impl CallLogs {
         self.seen.extend(self.list().unwrap_or_default());
     }
 
-    /// The next call shows its log by itself.
+    /// Skips the next new call, whose own client prints its log.
     pub fn skip_next(&mut self) {
         self.skips_next = true;
     }
 
-    /// Looks for new calls, if that is due. A cluster that does not answer is asked again next time.
+    /// Checks for new calls if the poll interval has elapsed. A failed request is retried at the
+    /// next poll.
     pub fn poll(&mut self) {
         if self.polled.elapsed() < POLL {
             return;
@@ -78,7 +79,7 @@ impl CallLogs {
         }
     }
 
-    /// The newest calls from outside, the oldest of them first.
+    /// The ids of the newest root calls, oldest first.
     fn list(&self) -> Option<Vec<String>> {
         let (function, limit) = (Some(self.function.as_ref()?), Some(NEWEST));
         let query =
@@ -94,14 +95,14 @@ fn show(client: &ClusterClient, call: &str) {
         Ok(CallView { error: Some(error), .. }) => {
             format!("failed: {}: {}", error.code, error.detail)
         }
-        Ok(CallView { result: Some(result), .. }) => format!("ended with {result}"),
-        Ok(_) => "goes on".to_owned(),
-        Err(error) => format!("cannot be followed: {error}"),
+        Ok(CallView { result: Some(result), .. }) => format!("returned {result}"),
+        Ok(_) => "is still running".to_owned(),
+        Err(error) => format!("could not be followed: {error}"),
     };
     out::note(format_args!("{tag} call {call} {ending}"));
 }
 
-/// Prints a log to its end; returns the call's record.
+/// Prints a call's log until it ends, and returns the call's record.
 fn print_log(client: &ClusterClient, call: &str, tag: &str) -> Result<CallView, CliError> {
     let mut log = BufReader::new(client.follow_log(call, MAX_DEADLINE)?);
     let mut line = Vec::new();

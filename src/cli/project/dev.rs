@@ -1,4 +1,4 @@
-//! `faasm dev`: `faasm run` on each save.
+//! `faasm dev`: repeats `faasm run` whenever a source file changes.
 
 use std::path::PathBuf;
 use std::process::{Child, Stdio};
@@ -18,14 +18,13 @@ use crate::cli::exit::CliError;
 use crate::cli::{GlobalArgs, hint, out, sdk};
 use crate::id::FunctionKey;
 
-/// Pause between two looks at the sources.
 const LOOK: Duration = Duration::from_millis(150);
 
 /// Arguments of `faasm dev`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-It chooses the cluster as `faasm run` does; a temporary node keeps its state and files until Ctrl-C.
-After a build that fails the version before stays. The logs of calls that others make are shown too.
+The cluster is chosen as for `faasm run`; a temporary node keeps its state and files until Ctrl-C.
+If a build fails, the previous version stays deployed. Logs of calls from other clients are also shown.
 
 Examples:
   faasm dev --input Ada
@@ -38,7 +37,7 @@ pub struct DevArgs {
     run: RunArgs,
 }
 
-/// Follows a project until SIGINT or SIGTERM.
+/// Watches a project until SIGINT or SIGTERM.
 pub fn run(globals: &GlobalArgs, args: &DevArgs) -> Result<(), CliError> {
     let project = args.run.project()?;
     let interrupt = InterruptSignal::watch()?;
@@ -49,17 +48,18 @@ pub fn run(globals: &GlobalArgs, args: &DevArgs) -> Result<(), CliError> {
 
     let mut watch = SourceWatch::default();
     let mut is_due = true;
-    // A single file may be in any folder, with anything below it.
+    // A single source file may be in any directory, so its subdirectories are not watched.
     let is_deep = !args.run.path.as_ref().is_some_and(|path| path.is_file())
         || matches!(session.project.recipe, BuildRecipe::Cargo | BuildRecipe::Shell(_));
     while !interrupt.wait(LOOK) {
-        // Editors save in several steps: the build waits for a look that finds nothing new.
+        // Editors save in several steps, so the build waits for a poll that finds no further
+        // change.
         if watch.has_changed(&session.project.root, is_deep, &session.named_files())? {
             is_due = true;
         } else if std::mem::take(&mut is_due)
             && let Err(error) = session.renew()
         {
-            out::note(format_args!("faasm: error: {error}\nfaasm: waiting for the next save"));
+            out::note(format_args!("faasm: error: {error}\nfaasm: waiting for changes"));
         }
         session.show_calls();
     }
@@ -77,7 +77,10 @@ struct DevSession<'a> {
 impl DevSession<'_> {
     fn announce(&self) -> Result<(), CliError> {
         let function = self.project.function(&self.target.client)?;
-        out::note(format_args!("faasm: watching {}; Ctrl-C ends", self.project.root.display()));
+        out::note(format_args!(
+            "faasm: watching {}; press Ctrl-C to stop",
+            self.project.root.display()
+        ));
         let invoke = match self.project.ranks {
             Some(ranks) => format!("mpirun -n {ranks} {function}"),
             None => format!("invoke {function}"),
@@ -88,12 +91,12 @@ impl DevSession<'_> {
         };
         out::note(format_args!("faasm: call it with: {line}"));
         if let Some(url) = self.target.client.invoke_url(&function) {
-            out::note(format_args!("faasm: or by POST to {url}"));
+            out::note(format_args!("faasm: or send a POST request to {url}"));
         }
         Ok(())
     }
 
-    /// What is watched wherever it is, and whatever it is called.
+    /// Files that are watched regardless of their location and name.
     fn named_files(&self) -> Vec<PathBuf> {
         let project = &self.project;
         let mut files = match &project.recipe {
@@ -132,7 +135,7 @@ impl DevSession<'_> {
         let ended = self.call.as_mut().and_then(|call| call.0.try_wait().ok()?);
         if let Some(code) = ended.and_then(|status| status.code()) {
             self.call = None;
-            out::note(format_args!("faasm: ended with {code}; waiting for the next save"));
+            out::note(format_args!("faasm: exited with code {code}; waiting for changes"));
         }
         if !self.args.run.call.quiet {
             self.logs.poll();
@@ -140,7 +143,8 @@ impl DevSession<'_> {
     }
 }
 
-/// The client of a call. Killing it cancels the call, so that a save also ends an endless loop.
+/// The client process of a call. Killing it cancels the call, so a file change also aborts an
+/// infinite loop.
 struct CallProcess(Child);
 
 impl Drop for CallProcess {

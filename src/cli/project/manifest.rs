@@ -1,4 +1,4 @@
-//! A project: a folder with sources and perhaps a `faasm.toml`, or a single file.
+//! A project: a directory with sources and an optional `faasm.toml`, or a single file.
 
 use std::path::{Path, PathBuf};
 
@@ -15,9 +15,8 @@ use crate::id::FunctionKey;
 
 /// The file that describes a project.
 pub const MANIFEST: &str = "faasm.toml";
-/// Largest such file, in bytes.
 const MAX_MANIFEST: u64 = 1 << 20;
-/// Ranks of an MPI program of which nobody says how many.
+/// The number of ranks of an MPI program, unless specified.
 const RANKS: u32 = 4;
 
 #[derive(Debug, Default, Deserialize)]
@@ -38,39 +37,35 @@ struct BuildTable {
     module: Option<PathBuf>,
 }
 
-/// How a project's module is made.
+/// How a project's module is built.
 #[derive(Debug)]
 pub enum BuildRecipe {
-    /// The file that was named is the module.
+    /// The given file is already a module.
     Prebuilt,
-    /// From these sources in C and C++.
+    /// Compile these C and C++ sources.
     Clang(Vec<PathBuf>),
-    /// By cargo.
     Cargo,
-    /// By a line for the shell.
+    /// Run this shell command.
     Shell(String),
 }
 
-/// What a path names.
 #[derive(Debug)]
 pub struct Project {
-    /// The folder in which it is built.
+    /// The working directory of the build.
     pub root: PathBuf,
-    /// The function's name.
     pub name: FunctionName,
-    /// How it is built.
     pub recipe: BuildRecipe,
-    /// More options for the compiler, or for cargo.
+    /// Additional options for the compiler or for cargo.
     pub flags: Vec<String>,
-    /// Where its module is after a build.
+    /// The path of the built module.
     pub module: PathBuf,
-    /// How many ranks it runs with, if it is an MPI program.
+    /// The number of ranks, if this is an MPI program.
     pub ranks: Option<u32>,
     upload: UploadFlags,
 }
 
 impl Project {
-    /// The project at a path; without one, the project that the working directory is in.
+    /// Loads the project at `path`, or else the project that contains the working directory.
     pub fn find(path: Option<&Path>) -> Result<Self, CliError> {
         let given = path.unwrap_or(Path::new("."));
         let failed = |error| CliError::file(given, &error);
@@ -91,8 +86,8 @@ impl Project {
 
     fn of_file(root: &Path, file: &Path) -> Result<Self, CliError> {
         if file.extension().is_some_and(|ending| ending == "rs") {
-            let message = "Rust is built by cargo: name the folder with the Cargo.toml, or make \
-                           one with `faasm new hello --lang rust`";
+            let message = "Rust functions are built with cargo; pass the directory that contains \
+                 Cargo.toml, or create a project with `faasm new hello --lang rust`";
             return Err(CliError::new(ExitCodes::Usage, message));
         }
         let (recipe, module) = match file.file_name().filter(|_| sources::is_compiled(file)) {
@@ -124,7 +119,9 @@ impl Project {
             name.unwrap_or_else(|| program::name_of(root)).parse().map_err(wrong)?;
         let recipe = match build.command {
             Some(_) if !(build.sources.is_empty() && build.flags.is_empty()) => {
-                return Err(wrong("[build] has a command: put sources and flags into that".into()));
+                return Err(wrong(
+                    "[build] cannot combine `command` with `sources` or `flags`".into(),
+                ));
             }
             Some(line) => BuildRecipe::Shell(line),
             None if build.sources.is_empty() && root.join("Cargo.toml").exists() => {
@@ -144,12 +141,11 @@ impl Project {
         })
     }
 
-    /// What its function is called on this cluster.
+    /// The full name of the project's function on this cluster.
     pub fn function(&self, client: &ClusterClient) -> Result<FunctionKey, CliError> {
         self.name.key(client)
     }
 
-    /// What it is uploaded with.
     pub fn upload_request(&self) -> Result<UploadRequest, CliError> {
         let mut request = match self.ranks {
             Some(_) => UploadRequest::of_mpi_program(),

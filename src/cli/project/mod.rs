@@ -1,11 +1,11 @@
 //! From sources to a running function: `faasm new`, `build`, `run` and `dev`.
 //!
-//! | file | what it decides |
+//! | file | responsibility |
 //! |---|---|
-//! | [`manifest`] | what a path names, and what its `faasm.toml` says |
-//! | [`sources`] | which files are compiled, and whether one was saved |
-//! | [`target`] | on which cluster it runs |
-//! | [`call_logs`] | which calls `faasm dev` shows |
+//! | [`manifest`] | finding a project and parsing its `faasm.toml` |
+//! | [`sources`] | finding source files and watching them for changes |
+//! | [`target`] | choosing the cluster to run on |
+//! | [`call_logs`] | following the calls that `faasm dev` shows |
 //! | [`new`], [`build`], [`run`], [`dev`] | the commands |
 
 pub mod build;

@@ -1,4 +1,4 @@
-//! `faasm new`: a project from one of the templates in `sdk/templates`.
+//! `faasm new`: creates a project from a template in `sdk/templates`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use crate::cli::exit::CliError;
 use crate::cli::sdk::{Language, files};
 use crate::cli::{GlobalArgs, hint, out, program};
 
-/// Names that cargo refuses for a program, or that the SDK's crate has.
+/// Names that cargo rejects for a binary, or that the SDK's crate uses.
 const TAKEN_CRATES: [&str; 6] = ["build", "deps", "examples", "incremental", "faasm", "faasm-sdk"];
 
 /// Arguments of `faasm new`.
@@ -19,16 +19,15 @@ Examples:
   faasm new hello
   faasm new solver --lang mpi")]
 pub struct NewArgs {
-    /// The folder to make; the function is named after it. No file is overwritten.
-    folder: PathBuf,
-    /// What it is written in.
+    /// Directory to create; the function is named after it. Existing files are never overwritten.
+    directory: PathBuf,
+    /// Language of the function.
     #[arg(long, alias = "language", default_value = "c", ignore_case = true)]
     lang: Language,
 }
 
-/// Makes a project.
 pub fn run(globals: &GlobalArgs, args: &NewArgs) -> Result<(), CliError> {
-    let folder = &args.folder;
+    let folder = &args.directory;
     let made = fs::create_dir_all(folder).and_then(|()| folder.canonicalize());
     let name = program::name_of(&made.map_err(|error| CliError::file(folder, &error))?);
     let (template, main) = match args.lang {
@@ -37,11 +36,12 @@ pub fn run(globals: &GlobalArgs, args: &NewArgs) -> Result<(), CliError> {
         Language::Mpi => ("sdk/templates/mpi", "main.c"),
         Language::Rust => ("sdk/templates/rust", "src/main.rs"),
     };
-    // Under their own names, cargo would take the templates for packages of this repository.
+    // Templates have the suffix `.in`, so that cargo does not treat them as packages of this
+    // repository.
     let place = |(path, text): (&str, _)| (folder.join(path.trim_end_matches(".in")), text);
     let files: Vec<_> = files::below(template).map(place).collect();
     if let Some((path, _)) = files.iter().find(|(path, _)| path.symlink_metadata().is_ok()) {
-        let message = format!("{} exists already: name another folder", path.display());
+        let message = format!("{} already exists; choose another directory", path.display());
         return Err(CliError::local(message));
     }
     for (path, text) in &files {
@@ -55,8 +55,9 @@ pub fn run(globals: &GlobalArgs, args: &NewArgs) -> Result<(), CliError> {
         return out::json(&serde_json::json!({ "name": name, "folder": folder.to_string_lossy() }));
     }
     out::line(format_args!(
-        "created {}. Next:\n  cd {}\n  faasm run      # builds it and runs it once\n  \
-         faasm dev      # does so on each save\n  faasm upload   # puts it on a cluster",
+        "Created {}. Next:\n  cd {}\n  faasm run      # build and run it once\n  \
+         faasm dev      # rebuild and run it on every change\n  \
+         faasm upload   # deploy it to a cluster",
         folder.join(main).display(),
         hint::quote(folder),
     ))

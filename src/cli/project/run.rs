@@ -1,4 +1,4 @@
-//! `faasm run`: builds, uploads and calls.
+//! `faasm run`: builds, uploads and calls a function.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -18,9 +18,9 @@ use crate::id::FunctionKey;
 /// Arguments of `faasm run`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-It runs on the cluster that is named, else on that of `faasm cluster up` if that is up, and the
-function stays there. Otherwise it runs on a temporary node inside this process, of which nothing
-stays. The output goes to stdout, what the function prints to stderr; its result is the exit code.
+The function runs on the selected cluster, or else on the local cluster if it is up, and remains
+deployed there. Otherwise it runs on a temporary node inside this process, which leaves nothing behind.
+Its output is written to stdout and whatever it prints to stderr; its result is the exit code.
 
 Examples:
   faasm run --input Ada
@@ -28,12 +28,13 @@ Examples:
   faasm run jacobi.c -n 8
   faasm run sort.wasm --output stdout")]
 pub struct RunArgs {
-    /// A project's folder, one source, or a module [default: the project that this folder is in].
+    /// Project directory, source file or module [default: the project that contains the working
+    /// directory].
     pub(super) path: Option<PathBuf>,
-    /// Run it as an MPI job of so many ranks [default: as in faasm.toml; 4 if it includes mpi.h].
+    /// Run as an MPI job with N ranks [default: from faasm.toml, or 4 if a source includes mpi.h].
     #[arg(short = 'n', long, alias = "np", value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     ranks: Option<u32>,
-    /// Use a temporary node even if there is a cluster.
+    /// Use a temporary node even if a cluster is available.
     #[arg(long)]
     pub(super) temporary: bool,
     #[command(flatten)]
@@ -48,7 +49,7 @@ struct JobLine {
     args: MpirunArgs,
 }
 
-/// Runs a project; returns its result, for the exit code.
+/// Runs a project and returns its result, which becomes the exit code.
 pub fn run(globals: &GlobalArgs, args: &RunArgs) -> Result<u8, CliError> {
     let project = args.project()?;
     let module = build::module(&project)?;
@@ -68,19 +69,19 @@ pub fn run(globals: &GlobalArgs, args: &RunArgs) -> Result<u8, CliError> {
 }
 
 impl RunArgs {
-    /// The project as it is now.
+    /// Loads the project from disk and applies the flags.
     pub(super) fn project(&self) -> Result<Project, CliError> {
         let mut project = Project::find(self.path.as_deref())?;
         project.ranks = self.ranks.or(project.ranks);
         if project.ranks.is_some() && (self.call.input.is_some() || self.call.policy.is_some()) {
-            let message = "an MPI job takes neither --input nor --policy: rank 0 reads stdin or \
-                           --input-file, and `faasm mpirun` has options that place ranks";
+            let message = "--input and --policy do not apply to an MPI job: rank 0 reads stdin or \
+                 --input-file, and `faasm mpirun` has options for placing ranks";
             return Err(CliError::new(ExitCodes::Usage, message));
         }
         Ok(project)
     }
 
-    /// Uploads its module. What is typed goes before what the project says.
+    /// Uploads the module. Flags take precedence over the manifest.
     pub(super) fn upload(
         &self,
         project: &Project,
@@ -94,7 +95,7 @@ impl RunArgs {
         Ok(function)
     }
 
-    /// The `invoke` or `mpirun` that makes the call.
+    /// The arguments of the `invoke` or `mpirun` command that makes the call.
     pub(super) fn call_line(&self, project: &Project, function: &FunctionKey) -> Vec<OsString> {
         let call = &self.call;
         let [command, file, node, variable] = match project.ranks {
@@ -104,7 +105,8 @@ impl RunArgs {
         let mut words = vec![command.to_owned()];
         if let Some(ranks) = project.ranks {
             words.extend([format!("--np={ranks}"), "--in-place".to_owned()]);
-            // Any other folder may be large, and none of the program's business.
+            // Send the working directory only if it is a project; any other may be large and
+            // unrelated to the program.
             words.extend(Path::new(MANIFEST).exists().then(|| "--folder".to_owned()));
         } else if call.quiet {
             words.push("--quiet".to_owned());

@@ -1,4 +1,4 @@
-//! Which files of a project are compiled, and whether one of them was saved.
+//! Finds the source files of a project and watches them for changes.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -7,18 +7,18 @@ use std::time::SystemTime;
 
 use crate::cli::exit::{CliError, ExitCodes};
 
-/// Endings of what clang compiles.
 const COMPILED: &[&str] = &["c", "cc", "cpp", "cxx", "c++", "C"];
-/// Endings of what else builds read. Other files are not watched: builds and calls write some.
+/// Extensions of other build inputs. The remaining files are not watched, because builds and calls
+/// write some of them.
 const READ: &[&str] = &[
     "h", "hh", "hpp", "hxx", "inc", "inl", "tpp", "rs", "toml", "go", "zig", "swift", "ts", "js",
     "py", "wat", "mk", "cmake", "sh", "env",
 ];
-/// The same by their whole names.
+/// Build inputs that are recognized by their full name.
 const READ_NAMES: &[&str] = &["Makefile", "makefile", "CMakeLists.txt", "go.mod", ".env"];
-/// Folders that tools fill.
+/// Directories that build tools write to.
 const GENERATED: &[&str] = &["target", "build", "node_modules"];
-/// Most entries of a project's folders: they are all looked at several times a second.
+/// Limited because all entries are polled several times per second.
 const MAX_ENTRIES: usize = 50_000;
 
 fn ends_in(path: &Path, endings: &[&str]) -> bool {
@@ -29,7 +29,7 @@ fn is_hidden(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
 }
 
-/// Whether it is a source in C or C++.
+/// Whether the path is a C or C++ source file.
 pub fn is_compiled(path: &Path) -> bool {
     ends_in(path, COMPILED) && !is_hidden(path)
 }
@@ -42,8 +42,8 @@ pub fn includes_mpi(source: &Path) -> bool {
     })
 }
 
-/// The sources among these files and below these folders, as paths from `root`; if none is named,
-/// those in `root` and below its `src`.
+/// The source files among `named` and in its directories, relative to `root`. If `named` is empty,
+/// those directly in `root` and anywhere under `root/src`.
 pub fn compiled(root: &Path, named: &[PathBuf]) -> Result<Vec<PathBuf>, CliError> {
     let mut found = Vec::new();
     if named.is_empty() {
@@ -59,8 +59,8 @@ pub fn compiled(root: &Path, named: &[PathBuf]) -> Result<Vec<PathBuf>, CliError
     }
     if found.is_empty() {
         let message = format!(
-            "{} has no sources in C or C++, no Cargo.toml and no build command in a faasm.toml: \
-             name a project or a file, or make one with `faasm new hello`",
+            "{} contains no C or C++ sources, no Cargo.toml and no faasm.toml with a build \
+             command; specify a project or a file, or create a project with `faasm new hello`",
             root.display()
         );
         return Err(CliError::new(ExitCodes::Usage, message));
@@ -68,7 +68,8 @@ pub fn compiled(root: &Path, named: &[PathBuf]) -> Result<Vec<PathBuf>, CliError
     Ok(found.iter().map(|file| file.strip_prefix(root).unwrap_or(file).to_owned()).collect())
 }
 
-/// The files in a folder, in order. Links to folders are not followed: they may lead in circles.
+/// The files in a directory, sorted. Links to directories are not followed, because they may form
+/// cycles.
 fn files(folder: &Path, is_deep: bool) -> Result<Vec<PathBuf>, CliError> {
     let mut found = Vec::new();
     let mut open = vec![folder.to_owned()];
@@ -87,7 +88,8 @@ fn files(folder: &Path, is_deep: bool) -> Result<Vec<PathBuf>, CliError> {
             seen += 1;
             if seen > MAX_ENTRIES {
                 return Err(CliError::local(format!(
-                    "{} has more than {MAX_ENTRIES} files: give the project a folder of its own",
+                    "{} contains more than {MAX_ENTRIES} files; move the project into its own \
+                     directory",
                     folder.display()
                 )));
             }
@@ -97,7 +99,8 @@ fn files(folder: &Path, is_deep: bool) -> Result<Vec<PathBuf>, CliError> {
     Ok(found)
 }
 
-/// Notices saves. It polls, which also works in folders that are shared with a virtual machine.
+/// Detects file changes by polling, which also works in directories that are shared with a virtual
+/// machine.
 #[derive(Default)]
 pub struct SourceWatch {
     known: BTreeMap<PathBuf, FileVersion>,
@@ -111,8 +114,9 @@ struct FileVersion {
 }
 
 impl SourceWatch {
-    /// Whether sources in `root`, or files among `more`, came, went or changed since the last look.
-    /// Only content counts: a build that writes the same source again must not start the next one.
+    /// Whether a source in `root` or a file in `extra` was added, removed or modified since the
+    /// last call. Only contents are compared, so that a build that regenerates an identical source
+    /// does not trigger another build.
     pub fn has_changed(
         &mut self,
         root: &Path,

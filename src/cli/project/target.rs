@@ -7,18 +7,17 @@ use crate::cli::exit::CliError;
 use crate::cli::node::embedded::EmbeddedNode;
 use crate::cli::{GlobalArgs, named};
 
-/// A cluster, and how commands reach it.
 pub struct TargetCluster {
-    /// What names it to a command.
+    /// The global flags that direct a command to this cluster.
     pub globals: GlobalArgs,
-    /// Its client.
     pub client: ClusterClient,
-    /// Its node, if that is in this process.
+    /// The temporary node, if the cluster runs in this process.
     pub embedded: Option<EmbeddedNode>,
 }
 
 impl TargetCluster {
-    /// The cluster that is named, else that of `faasm cluster up` if it runs, else one of its own.
+    /// Chooses the selected cluster, else the local cluster if it is running, else a temporary
+    /// node.
     pub fn choose(globals: &GlobalArgs, is_temporary: bool) -> Result<Self, CliError> {
         if !is_temporary {
             let client = ClusterClient::find(globals);
@@ -32,9 +31,9 @@ impl TargetCluster {
         Ok(Self { client: ClusterClient::find(&globals)?, globals, embedded: Some(node) })
     }
 
-    /// `faasm` as a process of its own, for this cluster.
+    /// A command that runs `faasm` against this cluster in a child process.
     pub fn command(&self) -> Command {
-        // This program even if its file has been replaced since.
+        // This works even if the binary has been replaced on disk.
         let mut command = Command::new("/proc/self/exe");
         let GlobalArgs { data_dir, cluster, token, ca, json } = &self.globals;
         if let Some(cluster) = cluster {
@@ -43,7 +42,8 @@ impl TargetCluster {
         if let Some(data_dir) = data_dir {
             command.arg("--data-dir").arg(data_dir);
         }
-        // Other users can read arguments. Beside FAASM_CLUSTER these would count as that cluster's.
+        // The token is passed in the environment, because other users can read arguments. An
+        // inherited FAASM_CLUSTER would associate it with the wrong cluster.
         if let Some(token) = token {
             command.env("FAASM_TOKEN", token).envs(ca.iter().map(|ca| ("FAASM_CA", ca)));
             if data_dir.is_some() {

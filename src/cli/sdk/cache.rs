@@ -1,4 +1,4 @@
-//! The user's cache, and folders in it that last as long as one command.
+//! The user's cache directory, and temporary directories within it.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -7,31 +7,33 @@ use std::path::{Path, PathBuf};
 
 use crate::cli::exit::CliError;
 
-/// The cache: the same folder that the SDK's scripts choose.
+/// The cache directory, chosen in the same way as by the SDK's scripts.
 pub fn folder() -> Result<PathBuf, CliError> {
     let named = |name| std::env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from);
     let folder = named("FAASM_CACHE")
         .or_else(|| Some(named("XDG_CACHE_HOME")?.join("faasm")))
         .or_else(|| Some(std::env::home_dir()?.join(".cache/faasm")))
-        .ok_or_else(|| CliError::local("HOME is not set: set it, or FAASM_CACHE, to a folder"))?;
+        .ok_or_else(|| {
+            CliError::local("HOME is not set; set HOME or FAASM_CACHE to a directory")
+        })?;
     std::path::absolute(&folder).map_err(|error| CliError::file(&folder, &error))
 }
 
-/// The error for something in the cache that cannot be made.
 pub fn unwritable(path: &Path, error: &io::Error) -> CliError {
     let path = path.display();
-    CliError::local(format!("cannot write {path}: {error}; set FAASM_CACHE to another folder"))
+    CliError::local(format!(
+        "failed to write {path}: {error}; set FAASM_CACHE to another directory"
+    ))
 }
 
-/// A private folder that is removed when this is dropped. If the process is killed before, its lock
-/// on the folder ends, and the next command that makes one removes it.
+/// A private directory that is removed on drop. If the process is killed first, its lock on the
+/// directory is released, and the next command that creates one removes it.
 pub struct ScratchFolder {
     path: PathBuf,
     _lock: File,
 }
 
 impl ScratchFolder {
-    /// Makes one.
     pub fn new() -> Result<Self, CliError> {
         let parent = folder()?.join("scratch");
         Self::within(&parent).map_err(|error| unwritable(&parent, &error))
@@ -39,7 +41,7 @@ impl ScratchFolder {
 
     fn within(parent: &Path) -> io::Result<Self> {
         fs::create_dir_all(parent)?;
-        // Nobody may find a new folder before it is locked.
+        // Lock the parent, so that no other process sees the new directory before it is locked.
         let turn = File::open(parent)?;
         turn.lock()?;
         for entry in fs::read_dir(parent)?.flatten() {
@@ -55,7 +57,6 @@ impl ScratchFolder {
         Ok(Self { path, _lock: lock })
     }
 
-    /// Where it is.
     pub fn path(&self) -> &Path {
         &self.path
     }

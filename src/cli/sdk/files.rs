@@ -1,4 +1,4 @@
-//! The SDK that this binary carries, and its copy on disk, which compilers read.
+//! The SDK that is embedded in this binary, and its unpacked copy on disk, which compilers read.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -11,15 +11,15 @@ use crate::cli::exit::CliError;
 // `FILES` and `LINKS`, by their paths in the repository: see `scripts/package.d/embed_sdk.rs`.
 include!(concat!(env!("OUT_DIR"), "/sdk.rs"));
 
-/// The files below a folder, by their paths from there.
+/// The embedded files under a directory, with paths relative to it.
 pub fn below(folder: &str) -> impl Iterator<Item = (&'static str, &'static [u8])> {
     FILES.iter().filter_map(move |(path, bytes)| {
         Some((path.strip_prefix(folder)?.strip_prefix('/')?, *bytes))
     })
 }
 
-/// The folder that has all of them; writes those that are missing. It is named after the content, so
-/// that versions of faasm do not disturb each other.
+/// Unpacks any missing files and returns their root directory. Its name is a hash of the contents,
+/// so that different versions of faasm do not conflict.
 pub fn unpacked() -> Result<PathBuf, CliError> {
     let root = cache::folder()?.join(format!("sdk-{:016x}", fingerprint()));
     let is_missing = |path: &str| fs::symlink_metadata(root.join(path)).is_err();
@@ -28,7 +28,8 @@ pub fn unpacked() -> Result<PathBuf, CliError> {
     if files.is_empty() && links.is_empty() {
         return Ok(root);
     }
-    // Each is made aside and moved into place: `make -j` starts many of us at once.
+    // Each file is written to a temporary path and renamed, because `make -j` runs many of these
+    // processes concurrently.
     let scratch = ScratchFolder::new()?;
     let aside = scratch.path().join("part");
     let place = |path: &str, made: io::Result<()>| {
@@ -42,7 +43,8 @@ pub fn unpacked() -> Result<PathBuf, CliError> {
     Ok(root)
 }
 
-/// Scripts are known by their first line: not every way to the sources keeps their run bits.
+/// Scripts are recognized by their shebang, because not every source distribution preserves the
+/// executable bit.
 fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mode = if bytes.starts_with(b"#!") { 0o755 } else { 0o644 };
     OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?.write_all(bytes)

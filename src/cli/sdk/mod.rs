@@ -1,5 +1,5 @@
-//! `faasm cc`, `c++`, `mpicc`, `mpic++`, `setup` and `sdk`: the scripts of the SDK, run from the copy
-//! that this binary carries ([`files`]) and unpacks into the [`cache`].
+//! `faasm cc`, `c++`, `mpicc`, `mpic++`, `setup` and `sdk`. These run scripts of the SDK, which is
+//! embedded in this binary ([`files`]) and unpacked into the [`cache`].
 
 pub mod cache;
 pub mod files;
@@ -13,7 +13,7 @@ use clap::{Args, ValueEnum};
 use super::exit::CliError;
 use super::out;
 
-/// What a function is written in.
+/// The language of a function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Language {
     C,
@@ -27,8 +27,8 @@ pub enum Language {
 /// Arguments of `faasm cc` and the other compilers.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Optimises with -O2 unless told otherwise; -g keeps the debug information. --print-toolchain says
-which compiler and libc are used.
+The default optimization level is -O2; -g keeps debug information. --print-toolchain shows which
+compiler and libc are used.
 
 Examples:
   faasm cc hello.c -o hello.wasm
@@ -37,7 +37,7 @@ Examples:
   faasm mpic++ -c solver.cpp
   make CC='faasm cc' CXX='faasm c++'")]
 pub struct CompilerArgs {
-    /// Files and options, as clang takes them.
+    /// Files and options for clang.
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
     args: Vec<OsString>,
 }
@@ -45,23 +45,23 @@ pub struct CompilerArgs {
 /// Arguments of `faasm setup`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Packages are installed with apt-get, through sudo unless you are root. On systems without it, unpack
-a wasi-sdk to /opt/wasi-sdk or name it in WASI_SDK_PATH. The exit code is 1 if something is missing
-at the end.
+Packages are installed with apt-get, using sudo unless you are root. On systems without apt-get, unpack
+a wasi-sdk to /opt/wasi-sdk or set WASI_SDK_PATH. The exit code is 1 if anything is still missing
+afterwards.
 
 Examples:
   faasm setup
   faasm setup --check
   faasm setup --lang rust")]
 pub struct SetupArgs {
-    /// Only say what is missing.
+    /// Only report what is missing.
     #[arg(long)]
     check: bool,
-    /// For these languages [default: C, C++ and MPI, and Rust if this machine has Rust].
+    /// Languages to set up [default: C, C++ and MPI, plus Rust if it is installed].
     #[arg(long, value_delimiter = ',', ignore_case = true)]
     lang: Vec<Language>,
-    /// For C and C++: debian takes only the system's packages; clang-22 also fetches a newer libc and
-    /// C++ library (180 MB); auto does that where npm is installed.
+    /// Toolchain for C and C++: debian uses only system packages; clang-22 also downloads a newer
+    /// libc and C++ library (180 MB); auto does so if npm is installed.
     #[arg(long, default_value = "auto", value_parser = ["auto", "clang-22", "debian"])]
     toolchain: String,
 }
@@ -76,24 +76,23 @@ Examples:
   cmake -B build -DCMAKE_TOOLCHAIN_FILE=\"$(faasm sdk)/faasm.cmake\"")]
 pub struct SdkArgs {}
 
-/// A script that the binary carries, by its path in the repository.
+/// A command that runs an embedded script, given its path in the repository.
 pub fn script(path: &str) -> Result<Command, CliError> {
     let mut command = Command::new(files::unpacked()?.join(path));
     command.env("FAASM_CACHE", cache::folder()?);
     Ok(command)
 }
 
-/// The error for a command that did not start.
 pub fn not_started(command: &Command, error: &std::io::Error) -> CliError {
-    CliError::local(format!("cannot run {}: {error}", command.get_program().display()))
+    CliError::local(format!("failed to run {}: {error}", command.get_program().display()))
 }
 
-/// Becomes one of the compilers in `sdk/c`; returns only if that fails.
+/// Replaces this process with a compiler wrapper from `sdk/c`; returns only on failure.
 pub fn compile(wrapper: &str, args: &CompilerArgs) -> Result<(), CliError> {
     replace_process(script(&format!("sdk/c/{wrapper}"))?.args(&args.args))
 }
 
-/// Becomes the script that installs toolchains; returns only if that fails.
+/// Replaces this process with the toolchain installer; returns only on failure.
 pub fn setup(args: &SetupArgs) -> Result<(), CliError> {
     let mut command = script("scripts/setup.d/toolchains")?;
     command.args(["--toolchain", &args.toolchain]).args(args.check.then_some("--check"));
@@ -103,7 +102,7 @@ pub fn setup(args: &SetupArgs) -> Result<(), CliError> {
     replace_process(&mut command)
 }
 
-/// Prints the folder of the SDK for C and C++.
+/// Prints the directory of the C and C++ SDK.
 pub fn locate(_: &SdkArgs) -> Result<(), CliError> {
     out::line(files::unpacked()?.join("sdk/c").display())
 }

@@ -17,7 +17,7 @@ use crate::config::units::parse_size;
 use crate::id::Name;
 use crate::wire::shards::{MAX_KEY, StateKey};
 
-/// Values asked for at once.
+/// The number of values per list request.
 const PAGE: usize = 1000;
 
 /// Arguments of `faasm state`.
@@ -41,13 +41,13 @@ Examples:
   faasm state ls alice
   faasm state ls alice/models/ --limit 20")]
     Ls {
-        /// Whose; after a slash, how the keys begin.
+        /// User, optionally followed by a slash and a key prefix.
         #[arg(value_name = "USER[/PREFIX]")]
         of: String,
-        /// Only keys behind this one.
+        /// List only the keys after this one.
         #[arg(long, value_name = "KEY")]
         after: Option<String>,
-        /// Most values listed.
+        /// Maximum number of values to list.
         #[arg(long, value_name = "N", default_value_t = 10_000)]
         limit: usize,
     },
@@ -57,35 +57,35 @@ Examples:
   faasm state get alice/model -o model.bin
   faasm state get alice/model --offset 4096 --len 100 > part.bin")]
     Get {
-        /// The value.
+        /// Value to read.
         #[arg(value_name = "USER/KEY")]
         value: ValueName,
-        /// Write it to a file instead of stdout.
+        /// Write to this file instead of stdout.
         #[arg(short, long, value_name = "FILE")]
         output: Option<PathBuf>,
-        /// From this byte on.
+        /// Start reading at this byte offset.
         #[arg(long, value_name = "SIZE", value_parser = parse_size)]
         offset: Option<u64>,
-        /// At most so many bytes.
+        /// Maximum number of bytes to read.
         #[arg(long, value_name = "SIZE", value_parser = length)]
         len: Option<u64>,
         #[command(flatten)]
         conditions: WriteConditions,
     },
-    /// Write a value: all of it is seen at once, or nothing.
+    /// Write a value atomically.
     #[command(after_help = "\
 Examples:
   faasm state put alice/model model.bin
   faasm state put alice/model part.bin --offset 4096
   faasm state put alice/model - --if-none-match *")]
     Put {
-        /// The value.
+        /// Value to write.
         #[arg(value_name = "USER/KEY")]
         value: ValueName,
-        /// What it is to be; - for stdin.
+        /// File with the new contents, or - for stdin.
         #[arg(value_name = "FILE", default_value = "-")]
         file: PathBuf,
-        /// Write into the value from this byte on, and leave the rest.
+        /// Write at this byte offset, and keep the rest of the value.
         #[arg(long, value_name = "SIZE", value_parser = parse_size)]
         offset: Option<u64>,
         #[command(flatten)]
@@ -96,18 +96,18 @@ Examples:
 Example:
   faasm state rm alice/model --if-match 1a-2b")]
     Rm {
-        /// The value.
+        /// Value to remove.
         #[arg(value_name = "USER/KEY")]
         value: ValueName,
         #[command(flatten)]
         conditions: WriteConditions,
     },
-    /// Show size, version, owner and copies of a value, and who holds its lock.
+    /// Show the size, version, owner, replicas and lock holders of a value.
     #[command(after_help = "\
 Example:
   faasm state info alice/model")]
     Info {
-        /// The value.
+        /// Value to inspect.
         #[arg(value_name = "USER/KEY")]
         value: ValueName,
     },
@@ -115,18 +115,18 @@ Example:
 
 fn length(text: &str) -> Result<u64, String> {
     match parse_size(text).map_err(|error| error.to_string())? {
-        0 => Err("1 byte or more is allowed".to_owned()),
+        0 => Err("must be at least 1 byte".to_owned()),
         length => Ok(length),
     }
 }
 
-/// What must be so, else nothing is done.
+/// Preconditions of an operation.
 #[derive(Debug, Default, Args)]
 struct WriteConditions {
-    /// Only if the value is at this version, as `info` prints it; * for any.
+    /// Proceed only if the value has this version, as printed by `info`; * matches any version.
     #[arg(long, value_name = "VERSION")]
     if_match: Option<String>,
-    /// Only if the value is not at this version; * if there must be none.
+    /// Proceed only if the value does not have this version; * requires that it does not exist.
     #[arg(long, value_name = "VERSION")]
     if_none_match: Option<String>,
 }
@@ -146,17 +146,18 @@ impl FromStr for ValueName {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (_, key) = text.split_once('/').ok_or("a value is written as USER/KEY")?;
+        let (_, key) = text.split_once('/').ok_or("expected USER/KEY")?;
         let user = Name::of_owner(text).map_err(|error| error.to_string())?;
         let key = StateKey { user: user.to_string(), key: key.to_owned() };
         match key.is_valid() {
             true => Ok(Self(key)),
-            false => Err(format!("a key has 1 to {MAX_KEY} bytes, none of them NUL")),
+            false => {
+                Err(format!("a key must be 1 to {MAX_KEY} bytes long and must not contain NUL"))
+            }
         }
     }
 }
 
-/// Runs `faasm state`.
 pub fn run(globals: &GlobalArgs, args: StateArgs) -> Result<(), CliError> {
     let client = || ClusterClient::find(globals);
     match args.command {
@@ -169,11 +170,11 @@ pub fn run(globals: &GlobalArgs, args: StateArgs) -> Result<(), CliError> {
             let source = BodySource::named(&file);
             let view = client()?.put_value(&value.0, offset, source, conditions.versions())?;
             let (size, version) = (size(view.size), view.etag.trim_matches('"'));
-            out::report(globals, &view, format!("wrote {}: {size}, version {version}", value.0))
+            out::report(globals, &view, format!("Wrote {}: {size}, version {version}", value.0))
         }
         StateCliCommand::Rm { value, conditions } => {
             let gone = client()?.delete_value(&value.0, conditions.versions())?;
-            out::report(globals, &gone, format!("deleted {}", gone.deleted))
+            out::report(globals, &gone, format!("Deleted {}", gone.deleted))
         }
         StateCliCommand::Info { value } => {
             let info = client()?.value_info(&value.0)?;
@@ -182,7 +183,7 @@ pub fn run(globals: &GlobalArgs, args: StateArgs) -> Result<(), CliError> {
     }
 }
 
-/// Lists, page by page.
+/// Lists values page by page.
 fn list(
     globals: &GlobalArgs,
     of: &str,

@@ -1,4 +1,4 @@
-//! `faasm locks` and `faasm shards`, and how values look in tables.
+//! `faasm locks` and `faasm shards`, and the tables of `faasm state`.
 
 use std::collections::BTreeMap;
 
@@ -9,6 +9,7 @@ use crate::cli::client::ClusterClient;
 use crate::cli::exit::CliError;
 use crate::cli::table::{TextTable, or_dash, size, yes_no};
 use crate::cli::{GlobalArgs, out};
+use crate::plural::counted;
 
 /// Arguments of `faasm locks`.
 #[derive(Debug, Args)]
@@ -17,7 +18,7 @@ Examples:
   faasm locks
   faasm locks alice --json")]
 pub struct LocksArgs {
-    /// Only on this user's values.
+    /// Show only the locks on this user's values.
     user: Option<String>,
 }
 
@@ -28,18 +29,16 @@ Examples:
   faasm shards
   faasm shards --all")]
 pub struct ShardsArgs {
-    /// Every shard, not only how many each node has.
+    /// List every shard instead of the totals per node.
     #[arg(long)]
     all: bool,
 }
 
-/// Lists locks.
 pub fn locks(globals: &GlobalArgs, args: &LocksArgs) -> Result<(), CliError> {
     let locks = ClusterClient::find(globals)?.locks(args.user.as_deref())?;
     out::report(globals, &locks, lock_table(&locks.locks))
 }
 
-/// Lists shards.
 pub fn shards(globals: &GlobalArgs, args: &ShardsArgs) -> Result<(), CliError> {
     let shards = ClusterClient::find(globals)?.shards()?;
     match (globals.json, args.all) {
@@ -49,14 +48,14 @@ pub fn shards(globals: &GlobalArgs, args: &ShardsArgs) -> Result<(), CliError> {
     }
 }
 
-/// What there is to say of a value.
+/// The table of `faasm state info`.
 pub fn info(info: &InfoView) -> TextTable {
     let mut table = TextTable::bare();
     let mut line = |name: &str, value: String| table.row([name.to_owned(), value]);
     line("value", format!("{}/{}", info.user, info.key));
-    line("size", format!("{} ({} bytes)", size(info.size), info.size));
+    line("size", format!("{} ({})", size(info.size), counted(info.size, "byte")));
     line("version", info.etag.trim_matches('"').to_owned());
-    line("appended", format!("{} elements", info.appended));
+    line("appended", counted(info.appended, "element"));
     if let Some(shard) = &info.shard {
         line("shard", format!("{}, epoch {}", shard.shard, shard.epoch));
         line("owner", shard.owner.clone());
@@ -67,19 +66,19 @@ pub fn info(info: &InfoView) -> TextTable {
         format!("{} ({}{mapped})", copy.node, size(copy.bytes))
     });
     let copies: Vec<String> = copy.collect();
-    line("copies in memory", or_dash(Some(copies.join(" ")).filter(|copies| !copies.is_empty())));
+    line("cached on", or_dash(Some(copies.join(" ")).filter(|copies| !copies.is_empty())));
     line("lock", or_dash(info.lock.as_ref().map(|lock| lock.mode.as_str())));
     if let Some(lock) = &info.lock {
         lock.holders.iter().for_each(|holder| line("held by", holder_text(holder)));
         for waiter in &lock.waiters {
             let text = format!("{} on {}, for {}", waiter.call, waiter.node, waiter.mode);
-            line("waits", text);
+            line("waiting", text);
         }
     }
     table
 }
 
-/// Values in a list.
+/// The table of `faasm state ls`.
 pub fn values(view: &ValuesView) -> TextTable {
     let mut table = TextTable::new(&["VALUE", "SIZE", "VERSION"]);
     for value in &view.values {
@@ -106,7 +105,7 @@ fn lock_table(locks: &[LockView]) -> TextTable {
             table.row([name.clone(), lock.mode.clone(), call, node, token]);
         }
         for waiter in &lock.waiters {
-            let mode = format!("waits: {}", waiter.mode);
+            let mode = format!("waiting: {}", waiter.mode);
             let (call, node) = (waiter.call.clone(), waiter.node.clone());
             table.row([name.clone(), mode, call, node, "-".to_owned()]);
         }
@@ -115,7 +114,7 @@ fn lock_table(locks: &[LockView]) -> TextTable {
 }
 
 fn shard_table(shards: &[ShardView]) -> TextTable {
-    let mut table = TextTable::new(&["SHARD", "OWNER", "EPOCH", "IN SYNC", "TARGETS", "AS WANTED"]);
+    let mut table = TextTable::new(&["SHARD", "OWNER", "EPOCH", "IN SYNC", "TARGETS", "BALANCED"]);
     for shard in shards {
         table.row([
             shard.shard.to_string(),
@@ -129,7 +128,7 @@ fn shard_table(shards: &[ShardView]) -> TextTable {
     table
 }
 
-/// How many shards each node owns, and holds copies of.
+/// The number of shards for which each node is the primary, and an in-sync replica.
 fn by_node(shards: &[ShardView]) -> TextTable {
     let mut nodes: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
     for shard in shards {
@@ -145,7 +144,7 @@ fn by_node(shards: &[ShardView]) -> TextTable {
     table
 }
 
-/// Whether a shard is where it should be.
+/// Whether all target nodes are in sync, and the first of them is the primary.
 fn as_wanted(shard: &ShardView) -> bool {
     let all = shard.targets.iter().all(|target| shard.in_sync.contains(target));
     all && shard.targets.first() == Some(&shard.owner)
@@ -154,9 +153,9 @@ fn as_wanted(shard: &ShardView) -> bool {
 fn sync(shards: &[ShardView]) -> String {
     let moving = shards.iter().filter(|shard| !as_wanted(shard)).count();
     match (shards.len(), moving) {
-        (0, _) => "there are no shards yet".to_owned(),
-        (all, 0) => format!("all {all} shards are where they should be"),
-        (all, moving) => format!("{moving} of {all} shards are on their way"),
+        (0, _) => "No shards yet".to_owned(),
+        (all, 0) => format!("{} balanced, none moving", counted(all, "shard")),
+        (all, moving) => format!("{moving} of {} moving", counted(all, "shard")),
     }
 }
 
@@ -176,8 +175,8 @@ mod tests {
         let shards = [shard(0, "n1", &["n1", "n2"]), shard(1, "n2", &["n2"])];
         let expected = "NODE  OWNS  IN SYNC\nn1    1     1\nn2    1     2";
         assert_eq!(by_node(&shards).to_string(), expected);
-        assert_eq!(sync(&shards), "1 of 2 shards are on their way");
-        assert_eq!(sync(&shards[..1]), "all 1 shards are where they should be");
+        assert_eq!(sync(&shards), "1 of 2 shards moving");
+        assert_eq!(sync(&shards[..1]), "1 shard balanced, none moving");
         assert!(
             shard_table(&shards).to_string().ends_with("1      n2     1      n2       n1 n2    no")
         );
@@ -193,9 +192,9 @@ mod tests {
             waiters: vec![WaiterView { call: "c2".into(), node: "n2".into(), mode: "read".into() }],
         };
         let expected = "\
-VALUE    MODE         CALL  NODE  TOKEN
-alice/k  write        c1    n1    7
-alice/k  waits: read  c2    n2    -";
+VALUE    MODE           CALL  NODE  TOKEN
+alice/k  write          c1    n1    7
+alice/k  waiting: read  c2    n2    -";
         assert_eq!(lock_table(&[lock]).to_string(), expected);
     }
 }

@@ -12,24 +12,24 @@ use crate::cli::client::ClusterClient;
 use crate::cli::exit::CliError;
 use crate::cli::table::{micros, size};
 use crate::id::CallId;
+use crate::plural::counted;
 
-/// Columns of a timeline's row beside the name and the bar.
+/// The width of a timeline row, excluding the name and the bar.
 const BESIDE: usize = 36;
 /// Deeper calls are indented no further.
 const MAX_INDENT: usize = 16;
-/// Columns of a cell of the matrix that shows a number.
+/// The width of a matrix cell that shows a number.
 const CELL: usize = 9;
-/// From nothing to the most, for cells that have no room for a number.
+/// From no traffic to the maximum, for cells that are too narrow for a number.
 const SHADES: [char; 5] = ['·', '░', '▒', '▓', '█'];
 /// How long the log of a running call is read for one frame.
 const LOG_TIME: Duration = Duration::from_secs(1);
-/// The most of a log that is read. What a job writes past 16 MiB goes to its fastest reader alone,
-/// which must stay `faasm mpirun`.
+/// Past 16 MiB, a job's log goes only to its fastest reader, which must remain `faasm mpirun`.
 const LOG_BYTES: u64 = 8 << 20;
-/// Its last lines that are shown.
+/// The number of trailing log lines that are shown.
 const LOG_LINES: usize = 1000;
 
-/// The tree that a call is in.
+/// Renders the call tree that contains `call`.
 pub fn tree(
     frame: &mut TopFrame,
     client: &ClusterClient,
@@ -37,9 +37,10 @@ pub fn tree(
     width: usize,
 ) -> Result<(), CliError> {
     let view: SpansView = client.call_tree(call)?;
-    frame.line(Heading, &format!("{call}: {} of {} calls", view.spans.len(), view.total));
+    frame
+        .line(Heading, &format!("{call}: {} of {}", view.spans.len(), counted(view.total, "call")));
     if !view.silent.is_empty() {
-        frame.line(Failed, &format!("No answer from {}.", view.silent.join(", ")));
+        frame.line(Failed, &format!("No response from {}.", view.silent.join(", ")));
     }
     let id = call.to_string();
     if let Some(error) =
@@ -76,7 +77,7 @@ fn name(span: &SpanView) -> String {
     " ".repeat((span.depth as usize).min(MAX_INDENT)) + &name
 }
 
-/// Each call before its children. Calls whose parent is missing count as roots.
+/// Orders each call before its children. Calls whose parent is missing count as roots.
 fn depth_first(spans: &[SpanView]) -> Vec<&SpanView> {
     let known: BTreeSet<_> = spans.iter().map(|span| &span.call).collect();
     let mut sorted: Vec<_> = spans.iter().collect();
@@ -95,7 +96,7 @@ fn depth_first(spans: &[SpanView]) -> Vec<&SpanView> {
     ordered
 }
 
-/// A part of the whole time; the shortest still has a column.
+/// Draws `part` as a bar within `whole`, at least one column wide.
 fn bar(part: Range<u64>, whole: Range<u64>, columns: usize) -> String {
     let length = (whole.end - whole.start).max(1) as f64;
     let column = |at: u64| ((at - whole.start) as f64 / length * columns as f64).round() as usize;
@@ -126,11 +127,12 @@ fn matrix(frame: &mut TopFrame, traffic: &MatrixView, width: usize) {
     }
 }
 
-/// The end of what a call has written so far.
+/// Renders the tail of a call's log.
 pub fn log(frame: &mut TopFrame, client: &ClusterClient, call: CallId) -> Result<(), CliError> {
     let log = client.follow_log(&call.to_string(), LOG_TIME)?;
     let mut bytes = Vec::new();
-    // The log of a running call has no end: the deadline ends the reading, and what came stays.
+    // The log of a running call has no end, so the read times out; the data received until then is
+    // kept.
     let is_whole = log.take(LOG_BYTES).read_to_end(&mut bytes).is_ok();
     let text = String::from_utf8_lossy(&bytes);
     let last: Vec<_> = text.lines().rev().take(LOG_LINES).collect();
@@ -138,7 +140,7 @@ pub fn log(frame: &mut TopFrame, client: &ClusterClient, call: CallId) -> Result
         frame.line(Plain, &console::strip_ansi_codes(line));
     }
     let state = match is_whole {
-        true if bytes.len() as u64 == LOG_BYTES => "`faasm logs` prints the rest of",
+        true if bytes.len() as u64 == LOG_BYTES => "Use `faasm logs` for the rest of",
         true => "End of",
         false => "Following",
     };

@@ -1,10 +1,10 @@
-//! What a view shows, as lines without a control character.
+//! The rendered contents of a view, as lines without control characters.
 
 use crate::api::monitor::SpanView;
 use crate::cli::table::TextTable;
 use crate::id::CallId;
 
-/// How a line stands out.
+/// The highlighting of a line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LineTone {
     Plain,
@@ -13,15 +13,14 @@ pub enum LineTone {
     Failed,
 }
 
-/// One line.
 pub struct FrameLine {
     pub text: String,
     pub tone: LineTone,
-    /// What Enter opens.
+    /// The call that Enter opens.
     pub call: Option<CallId>,
 }
 
-/// A row of a table: its cells, its tone, and the id of its call or nothing.
+/// A table row: its cells, its style, and the id of its call (empty if there is none).
 pub type FrameRow<'a, const N: usize> = ([String; N], LineTone, &'a str);
 
 /// All lines of a view.
@@ -31,12 +30,13 @@ pub struct TopFrame {
 }
 
 impl TopFrame {
-    /// Adds a line. What users wrote must not steer the terminal.
+    /// Adds a line. Control characters are replaced, so that user-provided text cannot control the
+    /// terminal.
     pub fn line(&mut self, tone: LineTone, text: &str) {
         self.lines.push(FrameLine { text: text.replace(char::is_control, " "), tone, call: None });
     }
 
-    /// Adds a table and an empty line; `empty` stands for a table without rows.
+    /// Adds a table and a blank line. `empty` is shown instead of a table without rows.
     pub fn table<'a, const N: usize>(
         &mut self,
         headings: [&str; N],
@@ -62,7 +62,7 @@ impl TopFrame {
     }
 }
 
-/// How a call is doing, from its phase, its result and the name of its error.
+/// The status text and style of a call.
 pub fn status(phase: &str, result: Option<u8>, error: Option<&str>) -> (String, LineTone) {
     match (result, error) {
         (_, Some(error)) => (error.to_owned(), LineTone::Failed),
@@ -72,13 +72,12 @@ pub fn status(phase: &str, result: Option<u8>, error: Option<&str>) -> (String, 
     }
 }
 
-/// The same of a span.
 pub fn span_status(span: &SpanView) -> (String, LineTone) {
     let error = span.error.as_ref().map(|error| error.code.as_str());
     status(span.waits_in.as_deref().unwrap_or(&span.phase), span.result, error)
 }
 
-/// When a span ended, or now if it has not; never before it began.
+/// The end time of a span, or `now_us` if it is still running; never earlier than its start.
 pub fn span_end(span: &SpanView, now_us: u64) -> u64 {
     let end = if span.times.ended_us == 0 { now_us } else { span.times.ended_us };
     end.max(span.times.accepted_us)

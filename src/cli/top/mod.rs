@@ -1,7 +1,7 @@
-//! `faasm top`: what the page shows, in a terminal.
+//! `faasm top`: a terminal version of the web UI.
 //!
-//! `views` and `call` turn answers of the cluster into the lines of a `frame`; `terminal` draws
-//! these and reads keys.
+//! `views` and `call` turn API responses into the lines of a `frame`; `terminal` draws frames and
+//! handles keys.
 
 mod call;
 mod frame;
@@ -20,9 +20,9 @@ use super::{GlobalArgs, out};
 use crate::config::units::parse_duration;
 use crate::id::CallId;
 
-/// Columns when the output is not a terminal.
+/// The width in columns when the output is not a terminal.
 const PLAIN_WIDTH: usize = 120;
-/// Shortest pause between two refreshes: each one asks all nodes.
+/// Limited because each refresh queries all nodes.
 const SHORTEST: Duration = Duration::from_millis(100);
 
 /// Arguments of `faasm top`.
@@ -33,20 +33,19 @@ Examples:
   faasm top --once
   faasm top 0123456789abcdef0123456789abcdef
 
-Keys: 1 to 5 or Tab choose a view, the arrows or j and k a line; Enter opens a call, l its log, Esc
-goes back, Space pauses, q ends. With --json it prints the usage of the nodes, or the call's tree.")]
+Keys: 1 to 5 or Tab select a view; the arrow keys, j and k select a line; Enter opens a call and l its
+log; Esc goes back; Space pauses; q quits. With --json, prints the node usage or the call's tree.")]
 pub struct TopArgs {
-    /// Begin with this call: its tree on a timeline, and of a job who sent how much to whom.
+    /// Start with this call: its tree on a timeline and, for an MPI job, the traffic between ranks.
     call: Option<CallId>,
-    /// Print all views once, as without a terminal.
+    /// Print all views once and exit, as when there is no terminal.
     #[arg(long)]
     once: bool,
-    /// The pause between two refreshes.
+    /// Refresh interval.
     #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse_duration)]
     interval: Duration,
 }
 
-/// Runs `faasm top`.
 pub fn run(globals: &GlobalArgs, args: &TopArgs) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
     if globals.json {

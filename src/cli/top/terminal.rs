@@ -1,5 +1,5 @@
-//! Draws frames and reads keys. Frames are loaded on another thread, so that keys work while a
-//! node is slow to answer.
+//! Draws frames and handles keys. Frames are loaded on another thread, so that keys keep working
+//! while a node is slow to respond.
 
 use std::io::{self, Write};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -18,15 +18,16 @@ use crate::cli::exit::CliError;
 use crate::cli::progress;
 use crate::id::CallId;
 
-/// How long a frame that was loaded may wait to be drawn.
+/// Also the maximum delay before a loaded frame is drawn.
 const POLL: Duration = Duration::from_millis(50);
-const KEYS: &str = "↑↓ choose  Enter open  l log  Esc back  Space pause  q quit";
+const KEYS: &str = "↑↓ select  Enter open  l log  Esc back  Space pause  q quit";
 
 type LoadedFrame = (TopView, Result<TopFrame, CliError>);
 
 /// Shows views until the user quits.
 pub fn watch(client: ClusterClient, first: TopView, interval: Duration) -> Result<(), CliError> {
-    // Before the screen is taken: a wrong token or id ends the command as it ends any other.
+    // Load the first frame before entering raw mode, so that an invalid token or id is reported as
+    // usual.
     let frame = first.load(&client, body_size().0)?;
     progress::silence();
     let (asks, asked) = sync_channel::<TopView>(1);
@@ -38,10 +39,11 @@ pub fn watch(client: ClusterClient, first: TopView, interval: Duration) -> Resul
     screen.show(frame);
     RawTerminal::enter()
         .and_then(|_restores| screen.run(&asks, &loaded, interval))
-        .map_err(|error| CliError::local(format!("the terminal: {error}")))
+        .map_err(|error| CliError::local(format!("terminal error: {error}")))
 }
 
-/// Columns and rows for a frame: without the cursor's margin, the tabs and the last line.
+/// The columns and rows available to a frame, excluding the cursor margin, the tabs and the status
+/// line.
 fn body_size() -> (usize, usize) {
     let (columns, rows) = terminal::size().ok().filter(|size| size.0 > 0).unwrap_or((80, 24));
     (usize::from(columns).saturating_sub(2), usize::from(rows).saturating_sub(3).max(1))
@@ -71,7 +73,7 @@ struct TopScreen {
     view: TopView,
     tab: usize,
     frame: TopFrame,
-    /// Why the frame is not the newest.
+    /// The error of the last refresh, if it failed.
     error: Option<CliError>,
     cursor: usize,
     /// The first line on the screen.
@@ -130,7 +132,8 @@ impl TopScreen {
         self.frame.lines.get(self.cursor)?.call
     }
 
-    /// The cursor begins at the first call and stays with its call; at the end of a log it follows.
+    /// Replaces the frame. The cursor starts at the first call and stays on the selected call; at
+    /// the end of a log, it follows new lines.
     fn show(&mut self, frame: TopFrame) {
         let mut calls = frame.lines.iter().map(|line| line.call);
         let found = match (self.view, self.chosen()) {
@@ -188,11 +191,13 @@ impl TopScreen {
         rows.resize(height + 2, String::new());
         let last = match &self.error {
             Some(error) => console::style(error.to_string().replace(char::is_control, " ")).red(),
-            None if self.paused => console::style("Paused: Space goes on".to_owned()).yellow(),
+            None if self.paused => {
+                console::style("Paused; press Space to resume".to_owned()).yellow()
+            }
             None => console::style(KEYS.to_owned()).dim(),
         };
         rows.push(last.to_string());
-        // Written at once, so that nothing flickers.
+        // A single write avoids flicker.
         let mut bytes = Vec::new();
         for (row, text) in (0..=u16::MAX).zip(&rows) {
             let text = console::truncate_str(text, width + 2, "");

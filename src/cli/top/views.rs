@@ -1,4 +1,4 @@
-//! The views of the cluster as a whole.
+//! The cluster-wide views.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +12,8 @@ use crate::cli::client::{CallQuery, ClusterClient};
 use crate::cli::exit::CliError;
 use crate::cli::table::{micros, or_dash, size};
 use crate::id::CallId;
+use crate::plural::counted;
 
-/// What is looked at.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TopView {
     Overview,
@@ -25,7 +25,7 @@ pub enum TopView {
     Log(CallId),
 }
 
-/// The views that have a key, with their names.
+/// The views that the keys 1 to 5 select, with their titles.
 pub const TABS: [(TopView, &str); 5] = [
     (TopView::Overview, "Nodes and calls"),
     (TopView::Jobs, "Jobs"),
@@ -35,7 +35,7 @@ pub const TABS: [(TopView, &str); 5] = [
 ];
 
 impl TopView {
-    /// Asks the cluster, and lays the answers out for so many columns.
+    /// Queries the cluster and renders the view for `width` columns.
     pub fn load(self, client: &ClusterClient, width: usize) -> Result<TopFrame, CliError> {
         let mut frame = TopFrame::default();
         match self {
@@ -54,15 +54,18 @@ impl TopView {
 fn overview(frame: &mut TopFrame, client: &ClusterClient) -> Result<(), CliError> {
     let view: ClusterUsageView = client.node_usage()?;
     let up = view.nodes.iter().filter(|node| node.usage.is_some()).count();
-    frame.line(Heading, &format!("{}: {up} of {} nodes up", view.cluster, view.nodes.len()));
+    frame.line(
+        Heading,
+        &format!("{}: {up} of {} up", view.cluster, counted(view.nodes.len(), "node")),
+    );
     frame.line(Plain, "");
-    let headings = ["NODE", "STATE", "CPU", "MEMORY", "DISK", "ALIVE", "QUEUED", "CALLS/S"];
+    let headings = ["NODE", "STATE", "CPU", "MEMORY", "DISK", "ACTIVE", "QUEUED", "CALLS/S"];
     frame.table(headings, view.nodes.iter().map(node_row), "No nodes are known yet.");
     let newest = |phases: &[&str], limit| {
         client.calls(CallQuery { phases, limit: Some(limit), ..CallQuery::default() })
     };
     let mut living = newest(&["queued", "running"], 100)?;
-    // That list has the node that answers for a call, which need not be the one that runs it.
+    // That list names each call's coordinator, which may differ from the node that runs it.
     for placed in client.calls(CallQuery::default())?.calls {
         if let Some(call) = living.calls.iter_mut().find(|call| call.call == placed.call) {
             call.node = placed.node;
@@ -70,7 +73,7 @@ fn overview(frame: &mut TopFrame, client: &ClusterClient) -> Result<(), CliError
     }
     let ended = newest(&["done"], 30)?;
     let rows = living.calls.iter().chain(&ended.calls).map(|call| call_row(call, view.now_us));
-    frame.table(["FUNCTION", "STATUS", "NODE", "AGE", "CALL"], rows, "No calls lately.");
+    frame.table(["FUNCTION", "STATUS", "NODE", "AGE", "CALL"], rows, "No recent calls.");
     Ok(())
 }
 
@@ -110,7 +113,7 @@ fn jobs(frame: &mut TopFrame, view: &SpansView) {
         let cells = [job.function.clone(), status, or_dash(job.ranks), time, job.call.clone()];
         (cells, tone, job.call.as_str())
     });
-    frame.table(["PROGRAM", "STATUS", "RANKS", "TIME", "JOB"], rows, "No MPI jobs lately.");
+    frame.table(["PROGRAM", "STATUS", "RANKS", "TIME", "JOB"], rows, "No recent MPI jobs.");
 }
 
 fn functions(frame: &mut TopFrame, view: &FunctionsView) {
@@ -142,7 +145,7 @@ fn shards(frame: &mut TopFrame, view: &ShardsView) {
         let tone = if lacking > 0 { Failed } else { Plain };
         ([owner, in_sync, lacking.to_string(), count, shards.join(",")], tone, "")
     });
-    frame.table(["OWNER", "IN SYNC", "LACKING", "COUNT", "SHARDS"], rows, "No shards yet.");
+    frame.table(["OWNER", "IN SYNC", "MISSING", "COUNT", "SHARDS"], rows, "No shards yet.");
 }
 
 fn locks(frame: &mut TopFrame, view: &LocksView) {
@@ -150,12 +153,12 @@ fn locks(frame: &mut TopFrame, view: &LocksView) {
     for lock in &view.locks {
         let value = format!("{}/{}", lock.user, lock.key);
         for holder in &lock.holders {
-            let state = format!("holds to {}", lock.mode);
+            let state = format!("held ({})", lock.mode);
             let cells = [value.clone(), state, holder.node.clone(), holder.call.clone()];
             rows.push((cells, Plain, holder.call.as_str()));
         }
         for waiter in &lock.waiters {
-            let state = format!("└ waits to {}", waiter.mode);
+            let state = format!("└ waiting ({})", waiter.mode);
             let cells = [String::new(), state, waiter.node.clone(), waiter.call.clone()];
             rows.push((cells, Alive, waiter.call.as_str()));
         }

@@ -1,4 +1,4 @@
-//! The options of an upload, from a command line or from the table `[upload]` of a project.
+//! The options of an upload, from the command line or from the `[upload]` table of a project.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,64 +19,67 @@ use crate::wire::function::{FunctionSettings, PlacementPolicy, RetryCause};
 pub struct UploadFlags {
     #[command(flatten)]
     function: FunctionFlags,
-    /// How a node is chosen: bin-pack, spread or locality.
+    /// Placement policy: bin-pack, spread or locality.
     #[arg(long, value_name = "P")]
     policy: Option<PlacementPolicy>,
-    /// A variable of its environment; NAME alone has the value that it has here. Any number.
+    /// Set an environment variable; NAME alone passes its current value. Can be repeated.
     #[arg(long = "env", value_name = "NAME[=VALUE]")]
     environment: Vec<String>,
 }
 
-/// Those of them that a single call does not have too.
+/// The upload options that do not also exist for a single call.
 #[derive(Debug, Default, Args)]
 pub struct FunctionFlags {
-    /// Memory of an instance, as in 64MiB.
+    /// Memory limit of an instance, such as 64MiB.
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     memory: Option<u64>,
-    /// Longest run of one call, as in 10s.
+    /// Time limit of a call, such as 10s.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     run_time: Option<Duration>,
-    /// Largest output; or stdout: what it prints there is its output. Both as in stdout,256MiB.
+    /// Maximum output size, or stdout to use the function's stdout as its output, or both:
+    /// stdout,256MiB.
     #[arg(long, value_name = "SIZE|stdout", value_parser = output_option, value_delimiter = ',')]
     output: Vec<OutputOption>,
-    /// Largest log.
+    /// Maximum log size.
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     log: Option<u64>,
-    /// Most instances at once on one node.
+    /// Maximum number of concurrent instances per node.
     #[arg(long, value_name = "N")]
     instances: Option<u32>,
-    /// How many of its threads may run at once; without this as many as the node has cores.
+    /// Maximum number of the function's threads that run in parallel [default: the node's cores].
     #[arg(long, value_name = "N", value_parser = thread_count())]
     threads: Option<u32>,
-    /// How often a call runs again when its node dies: then at least once instead of at most once.
+    /// Number of retries if a call's node fails; calls then run at least once instead of at most
+    /// once.
     #[arg(long, value_name = "N")]
     retries: Option<u32>,
-    /// After what else calls that were accepted are tried again, as often: failure, timeout.
+    /// Additional causes for retrying durable calls, up to --retries times: failure, timeout.
     #[arg(long, value_name = "CAUSES", value_delimiter = ',')]
     retry_on: Vec<RetryCause>,
-    /// Pause before such a retry, as in 1s; it doubles with each.
+    /// Delay before such a retry, such as 1s; doubles with each attempt.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     backoff: Option<Duration>,
-    /// How long records, outputs and logs of accepted calls are kept, as in 7d; a day without this.
+    /// Retention time for the records, outputs and logs of durable calls, such as 7d [default: 1d].
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     keep: Option<Duration>,
-    /// The only nodes that may run it.
+    /// Run the function on these nodes only.
     #[arg(long, value_name = "N1,N2", value_delimiter = ',')]
     pin: Vec<NodeId>,
-    /// A file with variables of its environment, a line each; lines that begin with # count for nothing.
+    /// File with environment variables, one per line; lines that start with # are ignored.
     #[arg(long, value_name = "FILE")]
     env_file: Option<PathBuf>,
-    /// A variable whose value nobody is shown. Any number.
+    /// Set an environment variable whose value is never displayed. Can be repeated.
     #[arg(long = "secret", value_name = "NAME[=VALUE]")]
     secrets: Vec<String>,
-    /// What it may connect to, as HOST:PORT: api.example.org:443, *.example.org:443, 10.1.0.0/16:5432/udp, *:443.
-    /// Any number; without one it reaches nothing.
+    /// Allow connections to HOST:PORT, such as api.example.org:443, *.example.org:443,
+    /// 10.1.0.0/16:5432/udp or *:443. Can be repeated; without a rule, the function has no network
+    /// access.
     #[arg(long = "net", value_name = "RULE")]
     network: Vec<String>,
-    /// The folder of the user's files in which it begins.
-    #[arg(long, value_name = "FOLDER")]
+    /// Initial working directory within the user's files.
+    #[arg(long, value_name = "DIR")]
     dir: Option<String>,
-    /// The finest step of its clocks, as in 1ms.
+    /// Resolution of the function's clocks, such as 1ms.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     clock_resolution: Option<Duration>,
 }
@@ -90,19 +93,20 @@ enum OutputOption {
 fn output_option(text: &str) -> Result<OutputOption, String> {
     match text.trim() {
         word if word.eq_ignore_ascii_case("stdout") => Ok(OutputOption::Stdout),
-        size => {
-            parse_size(size).map(OutputOption::Limit).map_err(|why| format!("{why}; or stdout"))
-        }
+        size => parse_size(size)
+            .map(OutputOption::Limit)
+            .map_err(|why| format!("{why}; `stdout` is also valid")),
     }
 }
 
-/// Reads the value of `--threads`.
+/// The parser for `--threads`.
 pub fn thread_count() -> RangedI64ValueParser<u32> {
     clap::value_parser!(u32).range(1..=i64::from(FunctionSettings::MAX_THREADS))
 }
 
 impl UploadFlags {
-    /// Reads a table whose keys are the options without their dashes; paths are from `root`.
+    /// Parses a table whose keys are the option names without leading dashes. Paths are relative to
+    /// `root`.
     pub fn of_table(table: &toml::Table, root: &Path) -> Result<Self, String> {
         let command = Self::augment_args(Command::new("upload").no_binary_name(true));
         let known: Vec<_> = command.get_arguments().filter_map(|arg| arg.get_long()).collect();
@@ -112,7 +116,7 @@ impl UploadFlags {
         for (key, value) in table {
             let option = key.replace('_', "-");
             if !known.contains(&option.as_str()) {
-                return Err(format!("unknown key `{key}`: use {}", known.join(", ")));
+                return Err(format!("unknown key `{key}`; expected one of {}", known.join(", ")));
             }
             let values = match value {
                 toml::Value::Array(list) => list.iter().map(plain).collect(),
@@ -133,7 +137,7 @@ impl UploadFlags {
         Ok(flags)
     }
 
-    /// Sets what is given, over what the request has.
+    /// Overrides the request with the options that are set.
     pub fn apply(&self, request: &mut UploadRequest) -> Result<(), CliError> {
         self.function.apply(request)?;
         request.parameters.extend(self.policy.map(|policy| ("policy", policy.to_string())));
@@ -145,16 +149,20 @@ impl UploadFlags {
 }
 
 impl FunctionFlags {
-    /// Sets what is given, over what the request has. Variables and rules are added.
+    /// Overrides the request with the options that are set. Variables and network rules are added
+    /// to the existing ones.
     pub fn apply(&self, request: &mut UploadRequest) -> Result<(), CliError> {
         let UploadRequest { parameters, settings } = request;
         let mut limits = self.output.iter().filter_map(|option| match option {
             OutputOption::Limit(bytes) => Some(*bytes),
             OutputOption::Stdout => None,
         });
-        // In 1,5MiB the comma is not meant to part two values.
+        // In "1,5MiB", the comma is probably a decimal separator rather than a delimiter.
         let (output, None) = (limits.next(), limits.next()) else {
-            return Err(CliError::new(ExitCodes::Usage, "--output takes one size, as in 1.5MiB"));
+            return Err(CliError::new(
+                ExitCodes::Usage,
+                "--output accepts only one size, such as 1.5MiB",
+            ));
         };
         let numbers = [
             ("memory", self.memory),
@@ -195,7 +203,7 @@ impl FunctionFlags {
             settings.backoff_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
         }
         if let Some(keep) = self.keep {
-            // Less than a second is kept for one: 0 stands for a day.
+            // Round up to one second, because 0 means the default of one day.
             settings.keep_s = keep.as_secs().max(1);
         }
         Ok(())

@@ -1,4 +1,5 @@
-//! `faasm upload`. [`flags`] are its options, which projects have too; [`request`] is what is sent.
+//! `faasm upload`. [`flags`] defines its options, which project manifests share; [`request`] builds
+//! and sends the request.
 
 pub mod flags;
 pub mod request;
@@ -16,7 +17,7 @@ use super::project::manifest::{MANIFEST, Project};
 use super::table::size;
 use super::{GlobalArgs, out};
 
-/// Arguments of `faasm upload`. What is not given has its default, which `faasm functions` shows.
+/// Arguments of `faasm upload`. Omitted options take their defaults, which `faasm functions` shows.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -25,18 +26,18 @@ Examples:
   faasm upload alice/sort sort.wasm --output stdout
   faasm upload alice/count count.wasm --memory 64MiB --run-time 10s --policy spread --retries 2")]
 pub struct UploadArgs {
-    /// What it will be called; NAME alone is one of your own [default: as its project or file].
+    /// Name of the function; NAME alone uses your own user [default: the name of the project or
+    /// file].
     #[arg(value_name = "USER/NAME")]
     function: Option<String>,
-    /// The module; or a source or a project's folder, which is built first [default: the project that
-    /// this folder is in].
+    /// Module, or a source file or project directory to build first [default: the project that
+    /// contains the working directory].
     #[arg(value_name = "FILE.wasm")]
     file: Option<PathBuf>,
     #[command(flatten)]
     flags: UploadFlags,
 }
 
-/// Uploads a module.
 pub fn run(globals: &GlobalArgs, args: &UploadArgs) -> Result<(), CliError> {
     let is_path = |word: &str| {
         Path::new(word).exists() || [".wasm", ".c", ".cpp"].iter().any(|end| word.ends_with(end))
@@ -48,9 +49,10 @@ pub fn run(globals: &GlobalArgs, args: &UploadArgs) -> Result<(), CliError> {
     let name = name.map(str::parse::<FunctionName>).transpose();
     let name = name.map_err(|why| CliError::new(ExitCodes::Usage, format!("USER/NAME: {why}")))?;
     let project = Project::find(path)?;
-    // Who forgot the file does not mean whatever sources lie around.
+    // If the file was omitted by mistake, do not build whatever sources happen to be here.
     if path.is_none() && !project.root.join(MANIFEST).exists() {
-        let message = format!("there is no {MANIFEST} here: name the module, or . for this folder");
+        let message =
+            format!("no {MANIFEST} found; specify a module, or . to build the working directory");
         return Err(CliError::new(ExitCodes::Usage, message));
     }
     let mut request = project.upload_request()?;
@@ -62,6 +64,6 @@ pub fn run(globals: &GlobalArgs, args: &UploadArgs) -> Result<(), CliError> {
     let function = request.send(&client, &key, &module)?;
     let (version, size) = (function.version, size(function.size));
     let text =
-        format!("uploaded {}: version {version}, {size}, {}", function.function, function.hash);
+        format!("Uploaded {}: version {version}, {size}, {}", function.function, function.hash);
     out::report(globals, &function, text)
 }

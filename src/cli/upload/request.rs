@@ -1,4 +1,4 @@
-//! One upload: the module, the function's name, and what is sent with them.
+//! An upload request: the module, the function's name and its settings.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -14,18 +14,19 @@ use crate::id::{FunctionKey, Name};
 use crate::wire::function::FunctionSettings;
 use crate::wire::module::{MAX_MODULE, UnfitModule, check_format, check_program};
 
-/// The bytes that tell what kind of file one is.
+/// Enough to identify the file format.
 const HEAD: u64 = 8;
 
-/// Reads a module that can be a function. A file that is too large, or of another kind, is refused
-/// without reading it.
+/// Reads a module and checks that it can run as a function. A file that is too large or has the
+/// wrong format is rejected without reading all of it.
 pub fn read_module(path: &Path) -> Result<Vec<u8>, CliError> {
     let failed = |error| CliError::file(path, &error);
     let unfit = |why: UnfitModule| {
         let detail = format!("{} {why}", path.display());
         match why {
             UnfitModule::TooLarge => CliError::local(detail),
-            // What a node would answer, so that scripts need not care who noticed.
+            // Use the same error as a node would, so that scripts need not care which side detected
+            // it.
             _ => CliError::answered(&ErrorView { code: "FAASM_EINVAL".into(), detail, call: None }),
         }
     };
@@ -38,7 +39,7 @@ pub fn read_module(path: &Path) -> Result<Vec<u8>, CliError> {
         format => format,
     }
     .map_err(unfit)?;
-    // A pipe tells no length.
+    // A pipe reports no length, so the size is checked again after reading.
     file.take(MAX_MODULE as u64).read_to_end(&mut module).map_err(failed)?;
     if module.len() > MAX_MODULE {
         return Err(unfit(UnfitModule::TooLarge));
@@ -47,11 +48,10 @@ pub fn read_module(path: &Path) -> Result<Vec<u8>, CliError> {
     Ok(module)
 }
 
-/// `USER/NAME`, or `NAME` for a function of whoever uploads it.
+/// `USER/NAME`, or `NAME` for a function of the authenticated user.
 #[derive(Debug, Clone)]
 pub struct FunctionName {
     user: Option<Name>,
-    /// Without the user.
     pub name: Name,
 }
 
@@ -68,7 +68,7 @@ impl FromStr for FunctionName {
 }
 
 impl FunctionName {
-    /// With the user, whom the cluster names if nobody else did.
+    /// The full name. If no user was given, the cluster is queried for the authenticated user.
     pub fn key(&self, client: &ClusterClient) -> Result<FunctionKey, CliError> {
         let user = match &self.user {
             Some(user) => user.to_string(),
@@ -78,17 +78,16 @@ impl FunctionName {
     }
 }
 
-/// What is sent with a module.
+/// The options that are sent with a module.
 #[derive(Debug, Default)]
 pub struct UploadRequest {
-    /// Limits and placement, by their names in the query.
+    /// Limits and placement, keyed by the name of their query parameter.
     pub parameters: BTreeMap<&'static str, String>,
-    /// The rest.
     pub settings: FunctionSettings,
 }
 
 impl UploadRequest {
-    /// With the limits that a machine would give a program.
+    /// A request with limits comparable to those of a native process.
     pub fn of_mpi_program() -> Self {
         let limits =
             [("memory", "4GiB"), ("output", "1GiB"), ("log", "64MiB"), ("run_time", "24h")];
@@ -111,13 +110,14 @@ impl UploadRequest {
     fn check(&self) -> Result<(), CliError> {
         let has_retries = self.parameters.get("retries").is_some_and(|count| count != "0");
         if !self.settings.retry_on.is_empty() && !has_retries {
-            let message =
-                "--retry-on says after what a call is tried again: --retries says how often";
+            let message = "--retry-on requires --retries, which sets the number of retries";
             return Err(CliError::new(ExitCodes::Usage, message));
         }
         if self.settings.to_json().len() > FunctionSettings::MAX {
-            let message =
-                format!("--env, --secret and --net: over {} bytes in all", FunctionSettings::MAX);
+            let message = format!(
+                "--env, --secret and --net exceed the combined limit of {} bytes",
+                FunctionSettings::MAX
+            );
             return Err(CliError::new(ExitCodes::Usage, message));
         }
         Ok(())
