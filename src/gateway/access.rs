@@ -1,12 +1,12 @@
-//! Decides who a request is from and what it may do. No other place does.
+//! Authentication and authorization. All access decisions are made here.
 //!
-//! Every route declares an [`RouteAccess`] (see `routes.rs`); [`guard`] stands before each handler
-//! and enforces it. Whose function or call a path names is checked where the path is read
-//! (`extract.rs`), so that no handler gets an id that its caller may not touch.
+//! Every route declares a [`RouteAccess`] (see `routes.rs`), which [`guard`] enforces before the
+//! handler runs. The path extractors (`extract.rs`) check who owns a function or call, so a handler
+//! never receives an id that its caller may not access.
 //!
-//! *Open mode*: on loopback, while the first admin is the only user, a request without a token
-//! counts as the admin's, if its `Host` names this machine. A token that is wrong, expired or revoked
-//! is refused in any mode.
+//! *Open mode*: on loopback, while the first admin is the only user, a request without a token acts
+//! as the admin if its `Host` names this machine. An invalid, expired or revoked token is rejected
+//! in every mode.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -29,53 +29,48 @@ use crate::id::Name;
 use crate::wire::members::TokenHash;
 use crate::wire::users::{UserQuotas, UserRole};
 
-/// Longest sleep before a token's expiry is checked again: the clock may be changed meanwhile.
+/// Maximum interval between checks of a token's expiry, because the wall clock may be adjusted.
 const LOOK_AGAIN: Duration = Duration::from_secs(60);
 
 /// Who may use a route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RouteAccess {
-    /// Anybody.
+    /// No authentication is required.
     Open,
-    /// Users. The path decides what of it belongs to the caller.
+    /// Any authenticated user. The path extractors check ownership.
     User,
-    /// An admin.
     Admin,
 }
 
-/// Who a request is from.
+/// The authenticated user of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestPrincipal {
-    /// The user's name.
     pub name: Name,
-    /// What it may do.
     pub role: UserRole,
-    /// Its limits.
     pub quotas: UserQuotas,
-    /// When the user was created, in milliseconds since 1970. Older calls belong to an earlier user
-    /// of that name.
+    /// When the user was created, in Unix milliseconds. Older calls belong to a removed user of the
+    /// same name.
     pub since_ms: u64,
-    /// The token it showed; none in open mode.
+    /// The hash of the presented token; `None` in open mode.
     pub token: Option<TokenHash>,
 }
 
 impl RequestPrincipal {
-    /// Whether it may do everything.
     pub fn is_admin(&self) -> bool {
         self.role == UserRole::Admin
     }
 
-    /// Whether the caller may see and change what belongs to `user`. The answer does not reveal
-    /// whether there is such a user.
+    /// Checks that the caller may access `user`'s resources. The error does not reveal whether that
+    /// user exists.
     pub fn check(&self, user: &Name) -> Result<(), ApiError> {
         if self.is_admin() || self.name == *user {
             return Ok(());
         }
-        let detail = format!("{} may use what is below its own name only", self.name);
+        let detail = format!("user {} may only access its own resources", self.name);
         Err(ApiError::new(Errno::Perm, detail))
     }
 
-    /// The only user whose calls and values it may see; `None` for an admin, who sees all.
+    /// The user to whom listings are restricted; `None` for an admin, who sees everything.
     pub fn only(&self) -> Option<&Name> {
         (!self.is_admin()).then_some(&self.name)
     }
@@ -88,12 +83,12 @@ impl<S: Send + Sync> FromRequestParts<S> for RequestPrincipal {
     async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, ApiError> {
         match parts.extensions.get::<RequestCaller>() {
             Some(RequestCaller(known)) => known.clone(),
-            None => Err(unauthorized("no token came with the request")),
+            None => Err(unauthorized("the request has no token")),
         }
     }
 }
 
-/// The caller of a route for admins. It is checked here again, beside [`guard`].
+/// Extracts the caller of an admin route. Repeats the check of [`guard`] as defence in depth.
 #[derive(Debug, Clone)]
 pub struct AdminCaller(pub RequestPrincipal);
 
@@ -108,18 +103,18 @@ impl<S: Send + Sync> FromRequestParts<S> for AdminCaller {
 }
 
 /// The error for an unknown token on a node without a session.
-const UNKNOWN_YET: &str = "this node does not know the token, and has no session with a majority of \
-                           the cluster, so it may be new: try again, or ask another node";
+const UNKNOWN_YET: &str = "this node does not know the token, but may be out of date because it has no session with a \
+     majority of the cluster; retry, or use another node";
 
-/// The error in open mode for a request that is addressed to another name.
+/// The error in open mode for a request with an untrusted `Host`.
 const FOREIGN_HOST: &str = "a request needs a token unless its Host header is localhost, a loopback \
                             address or a name in the setting gateway.allowed_hosts";
 
-/// The caller of a request, for its handler.
+/// The result of authentication, stored in the request's extensions.
 #[derive(Debug, Clone)]
 pub struct RequestCaller(pub Result<RequestPrincipal, ApiError>);
 
-/// Knows the users, as they change.
+/// Authenticates requests against the current user table.
 pub struct UserDirectory {
     users: watch::Receiver<Arc<UserTable>>,
     loopback: bool,
@@ -129,50 +124,49 @@ pub struct UserDirectory {
 
 impl std::fmt::Debug for UserDirectory {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Door").field("loopback", &self.loopback).finish_non_exhaustive()
+        f.debug_struct("UserDirectory").field("loopback", &self.loopback).finish_non_exhaustive()
     }
 }
 
 impl UserDirectory {
-    /// The users, for a gateway that only this machine reaches (`loopback`), or one that others
-    /// reach too.
+    /// `loopback` is whether the gateway listens on a loopback address, which open mode requires.
     pub fn new(users: watch::Receiver<Arc<UserTable>>, loopback: bool) -> Self {
         Self { users, loopback, allowed_hosts: Vec::new(), up_to_date: Box::new(|| true) }
     }
 
-    /// The same, with further host names that are accepted in open mode.
+    /// Sets additional host names that open mode accepts.
     #[must_use]
     pub fn allowing_hosts(self, allowed_hosts: Vec<String>) -> Self {
         Self { allowed_hosts, ..self }
     }
 
-    /// The same for a node that may have just started: while `up_to_date` returns false, there may
-    /// be tokens that it does not know yet.
+    /// Sets the check for a current user table. While it returns false, as it does just after a
+    /// start, an unknown token results in 503 instead of 401.
     #[must_use]
     pub fn knowing(self, up_to_date: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self { up_to_date: Box::new(up_to_date), ..self }
     }
 
-    /// A directory in which everybody is the admin.
+    /// A directory in open mode.
     #[cfg(test)]
     pub fn unguarded() -> Self {
         Self::new(watch::channel(Arc::default()).1, true)
     }
 
-    /// Who sends a request with these headers.
+    /// Authenticates a request by its headers.
     pub fn caller(&self, headers: &HeaderMap) -> Result<RequestPrincipal, ApiError> {
         let users = self.users.borrow();
         match token(headers)? {
             Some(hash) => known(&users, hash, now_ms()).ok_or_else(|| match (self.up_to_date)() {
-                true => unauthorized("the token is wrong, expired or revoked"),
+                true => unauthorized("the token is invalid, expired or revoked"),
                 false => ApiError::new(Errno::Unavailable, UNKNOWN_YET),
             }),
             None if !self.loopback || users.tokens_needed() => {
-                Err(unauthorized("no token came with the request"))
+                Err(unauthorized("the request has no token"))
             }
-            // A web page can make the browser of its reader send requests to this machine.
+            // Any web page can make a browser send requests to this machine (CSRF).
             None if headers.contains_key(ORIGIN) && !is_same_origin(headers) => {
-                Err(unauthorized("a request of a web page needs a token"))
+                Err(unauthorized("a cross-origin request needs a token"))
             }
             None if !self.is_own_host(headers) => Err(unauthorized(FOREIGN_HOST)),
             None => open(&users),
@@ -195,7 +189,8 @@ impl UserDirectory {
         })
     }
 
-    /// Returns when the caller's token is no longer valid. Callers in open mode have none.
+    /// Completes when the caller's token becomes invalid or its role changes. Never completes in
+    /// open mode.
     pub async fn revoked(&self, principal: &RequestPrincipal) {
         let Some(hash) = principal.token else { return std::future::pending().await };
         let mut users = self.users.clone();
@@ -211,16 +206,16 @@ impl UserDirectory {
             };
             let changed = tokio::time::timeout(ends.unwrap_or(LOOK_AGAIN), users.changed());
             if let Ok(Err(_)) = changed.await {
-                // The node stops, and its gateway with it.
+                // The node is shutting down, which also stops the gateway.
                 return std::future::pending().await;
             }
         }
     }
 }
 
-/// Passes a request to its route if the caller may use that, and ends it when the caller loses that
-/// right meanwhile. Requests of admins are not ended: they are short, and may be the very change
-/// that revokes the token.
+/// Middleware that enforces a route's access level, and aborts the request if its token is revoked
+/// meanwhile. Requests to admin routes are not aborted: they are brief, and may themselves be
+/// revoking the token.
 pub async fn guard(
     State((directory, access)): State<(Arc<UserDirectory>, RouteAccess)>,
     request: Request,
@@ -230,7 +225,7 @@ pub async fn guard(
         return next.run(request).await;
     }
     let caller = request.extensions().get::<RequestCaller>().map(|caller| caller.0.clone());
-    let caller = caller.unwrap_or_else(|| Err(unauthorized("no token came with the request")));
+    let caller = caller.unwrap_or_else(|| Err(unauthorized("the request has no token")));
     let principal = match caller.and_then(|principal| match access {
         RouteAccess::Admin => admin(&principal).map(|()| principal),
         RouteAccess::Open | RouteAccess::User => Ok(principal),
@@ -242,10 +237,10 @@ pub async fn guard(
         return next.run(request).await;
     }
     tokio::select! {
-        // Checked first: a request whose caller lost its right must not continue.
+        // Polled first, so that a request makes no progress after the revocation.
         biased;
         () = directory.revoked(&principal) => {
-            unauthorized("the token was revoked or expired while the request was under way")
+            unauthorized("the token was revoked or expired during the request")
                 .into_response()
         }
         response = next.run(request) => response,
@@ -256,7 +251,10 @@ fn admin(principal: &RequestPrincipal) -> Result<(), ApiError> {
     if principal.is_admin() {
         return Ok(());
     }
-    let detail = format!("{} is no admin, and this is for admins only", principal.name);
+    let detail = format!(
+        "this request requires the admin role, which user {} does not have",
+        principal.name
+    );
     Err(ApiError::new(Errno::Perm, detail))
 }
 
@@ -266,23 +264,23 @@ fn host(headers: &HeaderMap) -> Option<&str> {
     values.next().filter(|_| values.next().is_none())?.to_str().ok()
 }
 
-/// Whether a browser sends this for a page of the same host and port.
+/// Whether `Origin` has the same host and port as `Host`.
 fn is_same_origin(headers: &HeaderMap) -> bool {
     let origin = headers.get(ORIGIN).and_then(|origin| origin.to_str().ok()?.split_once("://"));
     origin.is_some_and(|(_, origin)| Some(origin) == host(headers))
 }
 
-/// The token in a request's headers; none if there is no such header.
+/// Returns the hash of the bearer token, or `None` without an `Authorization` header.
 fn token(headers: &HeaderMap) -> Result<Option<TokenHash>, ApiError> {
     let mut values = headers.get_all(AUTHORIZATION).iter();
     let Some(value) = values.next() else { return Ok(None) };
     let text = value.to_str().unwrap_or_default();
     let token = match text.split_once(' ') {
         Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => token.trim(),
-        _ => return Err(unauthorized("the header Authorization is not `Bearer TOKEN`")),
+        _ => return Err(unauthorized("the Authorization header is malformed")),
     };
     if values.next().is_some() {
-        return Err(unauthorized("there is more than one header Authorization"));
+        return Err(unauthorized("the request has more than one Authorization header"));
     }
     Ok(Some(TokenHash::of(token)))
 }
@@ -294,14 +292,14 @@ fn known(users: &UserTable, hash: TokenHash, now_ms: u64) -> Option<RequestPrinc
     Some(RequestPrincipal { name: name.clone(), role, quotas, since_ms, token: Some(hash) })
 }
 
-/// The caller in open mode; also before the cluster knows of any user.
+/// The principal in open mode. The user table may still be empty.
 fn open(users: &UserTable) -> Result<RequestPrincipal, ApiError> {
     let name = Name::new(FIRST_ADMIN)?;
     let quotas = users.get(FIRST_ADMIN).map(|user| user.quotas).unwrap_or_default();
     Ok(RequestPrincipal { name, role: UserRole::Admin, quotas, since_ms: 0, token: None })
 }
 
-/// Time until a token ends by itself; none if it does not soon.
+/// Time until the token expires, capped at [`LOOK_AGAIN`]; `None` if no expiry lies ahead.
 fn ends_in(users: &UserTable, principal: &RequestPrincipal, now_ms: u64) -> Option<Duration> {
     let user = users.get(principal.name.as_str())?;
     let token = user.tokens.iter().find(|token| Some(token.hash) == principal.token)?;
@@ -309,11 +307,11 @@ fn ends_in(users: &UserTable, principal: &RequestPrincipal, now_ms: u64) -> Opti
     Some(Duration::from_millis(left).min(LOOK_AGAIN))
 }
 
-/// The answer to a request of an unknown sender: 401.
+/// The 401 error, with instructions for authenticating.
 pub fn unauthorized(why: &str) -> ApiError {
     let detail = format!(
-        "{why}: send `Authorization: Bearer TOKEN`; the command line takes --token or FAASM_TOKEN, \
-         and an admin makes tokens with `faasm user token NAME`"
+        "{why}; send `Authorization: Bearer TOKEN` (in the CLI, use --token or FAASM_TOKEN); an \
+         admin can create a token with `faasm user token NAME`"
     );
     ApiError::new(Errno::Perm, detail).with_status(StatusCode::UNAUTHORIZED)
 }

@@ -158,7 +158,7 @@ fn two_tokens_are_none() {
 
 #[test]
 fn the_answer_to_a_stranger_says_how_to_come_in() {
-    let response = unauthorized("no token came with the request").into_response();
+    let response = unauthorized("the request has no token").into_response();
     assert_eq!(response.status(), 401);
     assert_eq!(response.headers()["www-authenticate"], "Bearer realm=\"faasm\"");
 }

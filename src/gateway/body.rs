@@ -1,5 +1,5 @@
-//! Request bodies: read whole or in pieces, within a size, a pace, and a budget that all requests
-//! share.
+//! Reads request bodies, whole or in chunks, subject to a size limit, a minimum transfer rate and a
+//! memory budget shared by all requests.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,34 +16,34 @@ use crate::config::units::format_size;
 use crate::errno::Errno;
 use crate::id::Name;
 
-/// What any body may take before its pace counts.
+/// Time allowed for any body before the minimum transfer rate applies.
 pub const GRACE: Duration = Duration::from_secs(10);
-/// Slowest pace of a body, in bytes a second: below it, a client only holds memory.
+/// Minimum transfer rate in bytes per second, so that a slow client cannot hold memory
+/// indefinitely.
 const MIN_PACE: u64 = 64 << 10;
-/// Most bytes that are reserved for a body before any has arrived: its stated length may be wrong.
+/// Maximum bytes preallocated for a body, because its declared length may be false.
 const MAX_EARLY: usize = 1 << 20;
 
-/// Bytes of bodies held by all requests, bounded. Cheap to clone.
+/// The memory budget for the bodies of all requests. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct BodyBudget {
     all: Arc<ByteBudget>,
     users: Arc<DashMap<Name, Arc<ByteBudget>>>,
-    /// The bytes that the user of these requests holds.
+    /// The usage of the user to whom this handle is scoped, if any.
     own: Option<Arc<ByteBudget>>,
 }
 
 impl BodyBudget {
-    /// A budget of this many bytes.
     pub fn new(bytes: usize) -> Self {
         Self { all: ByteBudget::new(bytes as u64), users: Arc::default(), own: None }
     }
 
-    /// The same for the requests of one user: it may hold as much as it leaves to others, so that
-    /// the first gets at most half, and the next half of the rest.
+    /// Scopes the budget to a user. A user may hold at most as much as remains free, so the first
+    /// gets at most half, and the next half of the rest.
     pub fn of(&self, user: &Name) -> Self {
         let own = match self.users.get(user) {
             Some(own) => own.clone(),
-            // Only names of users come here, whose number is bounded.
+            // The map is bounded: only authenticated users reach this point.
             None => {
                 let own = || ByteBudget::new(u64::MAX);
                 self.users.entry(user.clone()).or_insert_with(own).clone()
@@ -52,12 +52,11 @@ impl BodyBudget {
         Self { own: Some(own), ..self.clone() }
     }
 
-    /// Bytes that are free.
     pub fn left(&self) -> usize {
         (self.all.limit() - self.all.used()) as usize
     }
 
-    /// Takes so many bytes until the share is dropped.
+    /// Reserves `bytes` until the reservation is dropped.
     pub fn share(&self, bytes: usize) -> Result<BodyShare, ApiError> {
         let mut share = BodyShare { budget: self.clone(), bytes: 0 };
         share.grow(bytes)?;
@@ -67,13 +66,12 @@ impl BodyBudget {
     fn take(&self, bytes: usize) -> Result<(), ApiError> {
         let own = self.own.as_ref().map_or(0, |own| own.used() as usize + bytes);
         if bytes > 0 && own > self.left().saturating_sub(bytes) {
-            let detail = "this user's requests under way hold all memory that one user's bodies may \
-                          have; read the answers, or try again when some have ended";
+            let detail = "this user's requests in flight have reached the per-user memory limit for \
+                 bodies; read the pending responses, or retry when some requests have completed";
             return Err(ApiError::new(Errno::Quota, detail));
         }
         if !self.all.take(bytes as u64) {
-            let detail = "the requests under way hold all memory that request bodies may have; \
-                          try again";
+            let detail = "this node has reached its memory limit for request bodies; retry later";
             return Err(ApiError::new(Errno::Full, detail));
         }
         if let Some(own) = &self.own {
@@ -83,15 +81,14 @@ impl BodyBudget {
     }
 }
 
-/// A body that was read. Its bytes count to the budget until this is dropped.
+/// A buffered body or chunk, charged to the budget until it is dropped.
 #[derive(Debug)]
 pub struct HeldBody {
-    /// The bytes.
     pub bytes: Bytes,
     share: BodyShare,
 }
 
-/// A part of the budget; dropping it returns it.
+/// Bytes reserved from the budget, released on drop.
 #[derive(Debug)]
 pub struct BodyShare {
     budget: BodyBudget,
@@ -99,7 +96,7 @@ pub struct BodyShare {
 }
 
 impl BodyShare {
-    /// Takes or returns bytes, so that it has this many.
+    /// Grows or shrinks the reservation to `bytes`.
     pub fn resize(&mut self, bytes: usize) -> Result<(), ApiError> {
         if let Some(more) = bytes.checked_sub(self.bytes) {
             return self.grow(more);
@@ -126,14 +123,13 @@ impl Drop for BodyShare {
 }
 
 impl HeldBody {
-    /// Bytes that it holds of the budget.
     pub fn share(&self) -> usize {
         self.share.bytes
     }
 }
 
-/// Reads a body of at most `limit` bytes. A body that is longer by its own header is refused
-/// unread.
+/// Reads a body of at most `limit` bytes. A body with a larger declared length is rejected without
+/// being read.
 pub async fn read(mut body: Body, limit: usize, budget: &BodyBudget) -> Result<HeldBody, ApiError> {
     let mut share = BodyShare { budget: budget.clone(), bytes: 0 };
     let claimed = usize::try_from(HttpBody::size_hint(&body).lower()).unwrap_or(usize::MAX);
@@ -148,7 +144,7 @@ pub async fn read(mut body: Body, limit: usize, budget: &BodyBudget) -> Result<H
         if share.bytes > limit {
             return Err(too_big(limit));
         }
-        // Most bodies come in one piece, which then needs no copy.
+        // Most bodies arrive in one frame, which needs no copy.
         if first.is_empty() && rest.is_empty() {
             first = data;
             continue;
@@ -163,26 +159,26 @@ pub async fn read(mut body: Body, limit: usize, budget: &BodyBudget) -> Result<H
     Ok(HeldBody { bytes, share })
 }
 
-/// A body of any length, taken piece by piece. Only what of it is in memory counts to the budget.
+/// Reads a body of any size in chunks. Only the chunks in memory are charged to the budget.
 #[derive(Debug)]
 pub struct BodyPieces {
     body: Body,
     budget: BodyBudget,
     received: u64,
-    /// Time spent on waiting for the client; what its pieces wait for here does not count.
+    /// Time spent waiting for the client, which excludes the time spent processing chunks.
     waited: Duration,
-    /// What came with the last piece and did not fit.
+    /// The part of the last frame that did not fit into the previous chunk.
     rest: Bytes,
 }
 
 impl BodyPieces {
-    /// Takes a body.
     pub fn new(body: Body, budget: &BodyBudget) -> Self {
         let (budget, waited) = (budget.clone(), Duration::ZERO);
         Self { body, budget, received: 0, waited, rest: Bytes::new() }
     }
 
-    /// The next piece: `most` bytes, or fewer at the end; `None` behind it.
+    /// Returns the next chunk, or `None` after the last. Only the last may be smaller than the
+    /// maximum.
     pub async fn next(&mut self, most: usize) -> Result<Option<HeldBody>, ApiError> {
         let mut share = self.budget.share(0)?;
         let (mut first, mut more) = (Bytes::new(), BytesMut::new());
@@ -220,14 +216,14 @@ impl BodyPieces {
     }
 }
 
-/// The next piece with bytes in it; trailers are skipped.
+/// Returns the next non-empty data frame, skipping trailers.
 async fn next_data(body: &mut Body, deadline: Instant) -> Result<Option<Bytes>, ApiError> {
     loop {
         let frame = tokio::time::timeout_at(deadline.into(), body.frame()).await;
         match frame.map_err(|_| too_slow())? {
             None => return Ok(None),
             Some(Err(error)) => {
-                return Err(ApiError::invalid(format!("the request's body broke off: {error}")));
+                return Err(ApiError::invalid(format!("failed to read the request body: {error}")));
             }
             Some(Ok(frame)) => match frame.into_data() {
                 Ok(data) if !data.is_empty() => return Ok(Some(data)),
@@ -237,25 +233,26 @@ async fn next_data(body: &mut Body, deadline: Instant) -> Result<Option<Bytes>, 
     }
 }
 
-/// When the next piece must have come: `received` bytes earn their time at [`MIN_PACE`].
+/// The deadline for the next frame after `received` bytes.
 fn deadline(started: Instant, received: usize) -> Instant {
     started + earned(received as u64)
 }
 
-/// The time that a client may take for so many bytes.
+/// The time that a client may take to transfer `bytes`.
 pub fn earned(bytes: u64) -> Duration {
     GRACE + Duration::from_millis(bytes.saturating_mul(1000) / MIN_PACE)
 }
 
 fn too_big(limit: usize) -> ApiError {
     let limit = format_size(limit as u64);
-    let detail = format!("the body is larger than {limit}, the most that a request may carry");
+    let detail = format!("the request body is larger than the limit of {limit}");
     ApiError::new(Errno::TooBig, detail)
 }
 
 fn too_slow() -> ApiError {
     let pace = format_size(MIN_PACE);
-    let detail = format!("the body came more slowly than {pace} a second");
+    let detail =
+        format!("the request body arrived more slowly than the minimum of {pace} per second");
     ApiError::new(Errno::TimedOut, detail).with_status(StatusCode::REQUEST_TIMEOUT)
 }
 

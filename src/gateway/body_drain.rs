@@ -1,6 +1,6 @@
-//! Handles bodies that were not read to their end before the answer. A short rest is read and
-//! dropped, so that the connection can be used again. Otherwise the answer says that the connection
-//! closes, so that the client does not send its next request on it.
+//! Handles request bodies that the handler did not read completely. A small remainder is drained,
+//! so that the connection can be reused. Otherwise the response carries `Connection: close`, so
+//! that the client does not send another request on it.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,16 +13,14 @@ use http_body_util::BodyExt;
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 use parking_lot::Mutex;
 
-/// Longest rest that is read and dropped, in bytes.
 const MOST: usize = 64 << 10;
-/// Longest time that this may take.
 const PATIENCE: Duration = Duration::from_millis(200);
 
 /// The rest of a request's body that its handler did not read.
 #[derive(Clone, Default)]
 pub struct UnreadBody(Arc<Mutex<Option<Incoming>>>);
 
-/// The body as it is read.
+/// Wraps a body, and hands its unread remainder to [`UnreadBody`] on drop.
 struct BodyTap {
     body: Option<Incoming>,
     ended: bool,
@@ -30,7 +28,7 @@ struct BodyTap {
 }
 
 impl UnreadBody {
-    /// A body to read, and what will be left of it.
+    /// Returns the body for the handler, and a handle to what the handler leaves unread.
     pub fn of(body: Incoming) -> (Body, Self) {
         let unread = Self::default();
         if body.is_end_stream() {
@@ -40,12 +38,11 @@ impl UnreadBody {
         (Body::new(given), unread)
     }
 
-    /// Whether anything is left.
     pub fn is_some(&self) -> bool {
         self.0.lock().is_some()
     }
 
-    /// Reads and drops the rest. Returns false if that would take too long.
+    /// Discards the remainder. Returns false if it is too large, arrives too slowly or fails.
     pub async fn read_away(&self) -> bool {
         let Some(mut body) = self.0.lock().take() else { return true };
         if body.size_hint().lower() > MOST as u64 {

@@ -18,8 +18,8 @@ use crate::records::follow::LogFollower;
 use crate::wire::calls::INLINE_MAX;
 use crate::wire::records::{ListRows, MAX_ROWS};
 
-/// `GET /v1/calls`: the living calls of all nodes, or with `phase`, `function` or `after` those that ended too, the newest
-/// first: the caller's own, or all for an admin.
+/// `GET /v1/calls`: lists the queued and running calls of all nodes, newest first. With `phase`,
+/// `function` or `after`, completed calls are included. Only an admin sees other users' calls.
 pub async fn list(
     State(gateway): State<Arc<GatewayState>>,
     principal: RequestPrincipal,
@@ -39,7 +39,7 @@ pub async fn list(
         };
         let most = list.most as usize;
         let mut rows = records.recorded_calls(list).await?;
-        // What a removed user of the same name had is nobody's.
+        // Hide the calls of a removed user of the same name.
         let since_us = principal.only().map_or(0, |_| principal.since_ms * 1000);
         rows.retain(|row| row.requested_us >= since_us);
         let last = rows.last().filter(|_| rows.len() == most);
@@ -55,7 +55,7 @@ pub async fn list(
     state::json(StatusCode::OK, &CallsView { calls, next })
 }
 
-/// `GET /v1/calls/{id}`: the record, after a wait for its end if `?wait` says so.
+/// `GET /v1/calls/{id}`: returns the call record. With `?wait`, first waits for completion.
 pub async fn show(
     State(gateway): State<Arc<GatewayState>>,
     CallPath(call): CallPath,
@@ -70,7 +70,7 @@ pub async fn show(
     state::json(StatusCode::OK, &CallView::from(&record))
 }
 
-/// `POST /v1/calls/{id}/retry`: runs a call again that failed, as a new one.
+/// `POST /v1/calls/{id}/retry`: resubmits a failed call as a new call.
 pub async fn retry(
     State(gateway): State<Arc<GatewayState>>,
     CallPath(call): CallPath,
@@ -81,7 +81,7 @@ pub async fn retry(
     state::json(StatusCode::ACCEPTED, &SubmittedView { call: call.to_string() })
 }
 
-/// `DELETE /v1/calls/{id}`: cancels the call and all below it.
+/// `DELETE /v1/calls/{id}`: cancels the call and its descendants.
 pub async fn cancel(
     State(gateway): State<Arc<GatewayState>>,
     CallPath(call): CallPath,
@@ -92,7 +92,7 @@ pub async fn cancel(
     state::json(StatusCode::OK, &CancelledView { cancelled: call.to_string(), ended })
 }
 
-/// `GET /v1/calls/{id}/output`; with `?failed` also what a call left that failed.
+/// `GET /v1/calls/{id}/output`. With `?failed`, also returns the output of a failed call.
 pub async fn output(
     State(gateway): State<Arc<GatewayState>>,
     CallPath(call): CallPath,
@@ -104,7 +104,8 @@ pub async fn output(
     Ok(state::bytes(output?))
 }
 
-/// `GET /v1/calls/{id}/logs`: when it ended; with `?follow` from now on, as it is written.
+/// `GET /v1/calls/{id}/logs`: returns a completed call's log. With `?follow`, streams the log as it
+/// is written.
 pub async fn logs(
     State(gateway): State<Arc<GatewayState>>,
     CallPath(call): CallPath,
@@ -117,7 +118,7 @@ pub async fn logs(
     Ok(state::bytes(records.log(call).await?))
 }
 
-/// `PUT /v1/calls/{id}/stdin`: what comes on a job's stdin while it runs, at most 64 KiB at once.
+/// `PUT /v1/calls/{id}/stdin`: writes up to 64 KiB to a running job's stdin.
 pub async fn stdin(
     State(gateway): State<Arc<GatewayState>>,
     principal: RequestPrincipal,

@@ -1,4 +1,4 @@
-//! Certificates: `/v1/certs`. All but the authority's certificate is for admins.
+//! Certificates: `/v1/certs`. Only the CA certificate is public; the other routes require an admin.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ use crate::gateway::query;
 use crate::net::AuthorityHandover;
 use crate::wire::members::ClusterMember;
 
-/// How long the change may take; the nodes follow in their own time.
+/// Timeout for committing a rotation. Nodes renew their certificates asynchronously.
 const ROTATE: Duration = Duration::from_secs(20);
 
 /// `GET /v1/certs`
@@ -47,7 +47,7 @@ pub async fn list(
     state::json(StatusCode::OK, &view)
 }
 
-/// `GET /v1/certs/ca`: what clients and nodes are to trust now, in PEM. No secret.
+/// `GET /v1/certs/ca`: returns the currently trusted CA certificates in PEM.
 pub async fn authority(
     State(gateway): State<Arc<GatewayState>>,
     RawQuery(query): RawQuery,
@@ -63,8 +63,8 @@ pub async fn authority(
     Ok(([(CONTENT_TYPE, "application/x-pem-file")], pem).into_response())
 }
 
-/// `POST /v1/certs/rotate`: new keys and certificates for all nodes; `?authority` makes a new
-/// authority too, `?finish` ends that without the nodes that are down.
+/// `POST /v1/certs/rotate`: rotates the keys and certificates of all nodes. `?authority` also
+/// replaces the CA; `?finish` completes a CA rotation without waiting for nodes that are down.
 pub async fn rotate(
     State(gateway): State<Arc<GatewayState>>,
     RawQuery(query): RawQuery,

@@ -1,4 +1,4 @@
-//! Errors of the HTTP API: each has a status, a code and a detail, and is answered as JSON.
+//! Errors of the HTTP API: each has a status, a code and a detail, and is sent as JSON.
 //!
 //! | code | status | | code | status |
 //! |---|---|---|---|---|
@@ -14,12 +14,11 @@
 //! | `FAASM_ELIMIT` | 422 | | `FAASM_ENOSYS` | 501 |
 //! | `FAASM_EQUOTA` | 429, Retry-After | | | |
 //!
-//! Conditions with a status of HTTP's own use that: 405 (`FAASM_ENOSYS`, with `Allow`), 408 for a
-//! body that comes too slowly (`FAASM_ETIMEDOUT`), 414 and 431 for long heads (`FAASM_ETOOBIG`),
-//! 401 for a request without a valid token (`FAASM_EPERM`), 507 for an upload that the disks have
-//! no room for (`FAASM_EFULL`), 412 for a condition that does not hold (`FAASM_EEXIST`), 416 for a
-//! range outside of the value (`FAASM_EINVAL`). `FAASM_EQUOTA` is 403 where waiting does not help:
-//! for the functions that a user may register, and the bytes of its state.
+//! Where HTTP has a more specific status, it is used: 405 (`FAASM_ENOSYS`, with `Allow`), 408 for a
+//! slow request (`FAASM_ETIMEDOUT`), 414 and 431 for an oversized head (`FAASM_ETOOBIG`), 401
+//! without a valid token (`FAASM_EPERM`), 507 for full disks (`FAASM_EFULL`), 412 for a failed
+//! precondition (`FAASM_EEXIST`), and 416 for an unsatisfiable range (`FAASM_EINVAL`).
+//! `FAASM_EQUOTA` is 403 where retrying cannot help: for the quotas on functions and on state.
 
 use std::time::Duration;
 
@@ -35,10 +34,10 @@ use crate::errno::{CallError, Errno};
 use crate::id::{CallId, IdError};
 use crate::instance::ModuleError;
 
-/// Seconds after which a client may try again: longer than a change of leader usually takes.
+/// The default `Retry-After`, which is longer than a typical leader election.
 const RETRY_SECONDS: u32 = 1;
 
-/// The error answer to a request.
+/// An error response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApiError {
     status: StatusCode,
@@ -50,75 +49,71 @@ pub struct ApiError {
 }
 
 impl ApiError {
-    /// An error with the status of its code.
+    /// Creates an error with the default status for `code`.
     pub fn new(code: Errno, detail: impl Into<String>) -> Self {
         CallError::new(code, detail).into()
     }
 
-    /// A request that cannot be understood: 400.
+    /// A 400 error.
     pub fn invalid(detail: impl Into<String>) -> Self {
         Self::new(Errno::Inval, detail)
     }
 
-    /// With a status of HTTP's own.
     pub fn with_status(mut self, status: StatusCode) -> Self {
         self.status = status;
         self
     }
 
-    /// Adds the call that was made.
+    /// Attaches the id of the call that the request created.
     pub fn of_call(mut self, call: CallId) -> Self {
         self.call = Some(call);
         self
     }
 
-    /// A method that the path does not have: 405.
+    /// A 405 error; `allow` is the value of the `Allow` header.
     pub fn method(allow: &str) -> Self {
-        let detail = format!("this path has no such method: use {allow}");
+        let detail = format!("method not allowed for this path; use {allow}");
         let mut error = Self::new(Errno::NoSys, detail).with_status(StatusCode::METHOD_NOT_ALLOWED);
         error.allow = Some(allow.into());
         error
     }
 
-    /// The same request may succeed after this time.
+    /// Sets `Retry-After`, rounded up to whole seconds.
     pub fn retry_after(mut self, wait: Duration) -> Self {
         let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
         self.retry_after = Some(u32::try_from(seconds.max(1)).unwrap_or(u32::MAX));
         self
     }
 
-    /// Seconds after which the same request may succeed, if it may.
+    /// The value of `Retry-After`, if the error is retryable.
     pub fn retry_seconds(&self) -> Option<u32> {
         let worth = worth_retrying(self.error.code) && self.status != StatusCode::FORBIDDEN;
         self.retry_after.or(worth.then_some(RETRY_SECONDS))
     }
 
-    /// The connection ends with it.
+    /// Closes the connection after the response.
     pub fn closing(mut self) -> Self {
         self.closes = true;
         self
     }
 
-    /// Its status.
     pub fn status(&self) -> StatusCode {
         self.status
     }
 
-    /// Its code and detail.
     pub fn error(&self) -> &CallError {
         &self.error
     }
 
-    /// The response's body.
+    /// The JSON response body.
     pub fn body(&self) -> String {
         let mut view = ErrorView::from(&self.error);
         view.call = self.call.map(|call| call.to_string());
-        // Strings only: it cannot fail, and an empty body would still carry the status.
-        serde_json::to_string(&ErrorBody { error: view }).unwrap_or_default()
+        serde_json::to_string(&ErrorBody { error: view }).expect("strings always serialize")
     }
 }
 
-/// The status of a code.
+/// The default HTTP status for an error code.
 pub fn status_of(code: Errno) -> StatusCode {
     match code {
         Errno::Inval => StatusCode::BAD_REQUEST,
@@ -141,7 +136,6 @@ pub fn status_of(code: Errno) -> StatusCode {
     }
 }
 
-/// Whether the same request may succeed a moment later.
 fn worth_retrying(code: Errno) -> bool {
     matches!(code, Errno::Full | Errno::Again | Errno::Unavailable | Errno::Quota)
 }
@@ -219,7 +213,7 @@ impl IntoResponse for ApiError {
         if self.status == StatusCode::UNAUTHORIZED {
             headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"faasm\""));
         }
-        // A sender that is unknown or has too many connections does not keep this one.
+        // Unauthenticated clients, and those over a connection limit, may not keep the connection.
         if self.closes || self.status == StatusCode::UNAUTHORIZED {
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }

@@ -1,6 +1,5 @@
-//! Ids in paths, as typed values that the caller may use: another user's function is refused, and
-//! another user's call is one that does not exist. Invalid ids are answered with JSON, like every
-//! error.
+//! Extractors that parse ids from the path and authorize access to them. Another user's function
+//! results in 403, and another user's call in 404. An invalid id gets a JSON error response.
 
 use std::sync::Arc;
 
@@ -15,19 +14,19 @@ use crate::id::{CallId, FunctionKey, Name, NodeId};
 /// Longest path segment quoted in an error.
 const MAX_QUOTED: usize = 80;
 
-/// The function that a path names, as `{user}/{name}`: the caller's own, or any for an admin.
+/// A `{user}/{name}` that the caller may access.
 #[derive(Debug)]
 pub struct FunctionPath(pub FunctionKey);
 
-/// The call that a path names, as `{id}`: the caller's own, or any for an admin.
+/// The `{id}` of a call that the caller may access.
 #[derive(Debug)]
 pub struct CallPath(pub CallId);
 
-/// The user that a path for admins names, as `{user}`.
+/// The `{user}` of an admin route.
 #[derive(Debug)]
 pub struct UserPath(pub Name);
 
-/// The token that a path for admins names, as `{token}`.
+/// The `{token}` of an admin route.
 #[derive(Debug)]
 pub struct TokenPath(pub String);
 
@@ -42,7 +41,7 @@ impl<S: Send + Sync> FromRequestParts<S> for FunctionPath {
     }
 }
 
-/// The node that a path names, as `{id}`.
+/// The `{id}` of a node.
 #[derive(Debug)]
 pub struct NodePath(pub NodeId);
 
@@ -87,7 +86,7 @@ impl<S: Send + Sync> FromRequestParts<S> for TokenPath {
     }
 }
 
-/// The call that a path names, whoever owns it: for handlers that search only what the caller may see.
+/// Parses the call id without checking ownership. The handler must filter its results by user.
 pub async fn call_id<S: Send + Sync>(parts: &mut Parts, state: &S) -> Result<CallId, ApiError> {
     Ok(param(&params(parts, state).await?, "id").parse()?)
 }
@@ -95,11 +94,11 @@ pub async fn call_id<S: Send + Sync>(parts: &mut Parts, state: &S) -> Result<Cal
 async fn params<S: Send + Sync>(parts: &mut Parts, state: &S) -> Result<RawPathParams, ApiError> {
     RawPathParams::from_request_parts(parts, state)
         .await
-        .map_err(|error| ApiError::invalid(format!("the path cannot be read: {error}")))
+        .map_err(|error| ApiError::invalid(format!("invalid path: {error}")))
 }
 
-/// A parameter; empty when the route has none of that name, and no id is empty. A text that is too
-/// long for any id is cut: it stays invalid, and is quoted in an error.
+/// Returns a path parameter, or an empty string (never a valid id) if there is none. An overlong
+/// value is truncated for quoting in an error, and remains invalid.
 fn param(params: &RawPathParams, name: &str) -> String {
     let value = params.iter().find(|(key, _)| *key == name).map_or("", |(_, value)| value);
     value.chars().take(MAX_QUOTED).collect()
@@ -119,7 +118,7 @@ mod tests {
     use crate::gateway::access::RequestCaller;
     use crate::wire::users::{UserQuotas, UserRole};
 
-    /// The id alone: whose it is needs a node.
+    /// Skips the ownership check, which needs a node.
     struct AnyCallPath(CallId);
 
     impl<S: Send + Sync> FromRequestParts<S> for AnyCallPath {

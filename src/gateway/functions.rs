@@ -1,4 +1,4 @@
-//! The registry: `/v1/functions`.
+//! The function registry: `/v1/functions`.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,19 +21,20 @@ use crate::wire::consensus::{CommandResponse, ConsensusCommand};
 use crate::wire::function::{FunctionEntry, FunctionPut, FunctionSettings};
 use crate::wire::module::{MAX_MODULE, UnfitModule, check_program};
 
-/// Longest time a module may take to compile: 128 MiB of code on a slow machine.
+/// Sized for 128 MiB of code on a slow machine.
 const COMPILE: Duration = Duration::from_secs(300);
-/// Longest time until a majority of a module's copies is durable.
+/// Timeout for storing a module durably on a majority of its replicas.
 const STORE: Duration = Duration::from_secs(60);
-/// How often an upload checks for the removal of its node: well before the node stops serving.
+/// How often an upload checks whether its node was removed; well within the time for which a
+/// removed node keeps serving.
 const REMOVAL_POLL: Duration = Duration::from_millis(100);
-/// Longest time until a change is applied: far above a change of leader.
+/// Much longer than a leader election.
 const PROPOSE: Duration = Duration::from_secs(5);
-/// Longest time until every live node has applied it: above the length of a session, after which a
-/// silent node does not count any more.
+/// Timeout for every live node to apply a change. Exceeds the session timeout, after which an
+/// unresponsive node is no longer waited for.
 const SPREAD: Duration = Duration::from_secs(15);
 
-/// `GET /v1/functions`: the caller's own, or all for an admin.
+/// `GET /v1/functions`: lists the caller's functions, or all functions for an admin.
 pub async fn list(
     State(gateway): State<Arc<GatewayState>>,
     principal: RequestPrincipal,
@@ -72,8 +73,8 @@ async fn removed(gateway: &GatewayState) -> ApiError {
     ApiError::new(Errno::Unavailable, detail)
 }
 
-/// `PUT /v1/functions/{user}/{name}`: returns when a majority of the module's copies is durable
-/// and every node with a live session knows the function.
+/// `PUT /v1/functions/{user}/{name}`: uploads a function. Returns once the module is durable on a
+/// majority of its replicas and every node with a live session has registered the function.
 pub async fn put(
     State(gateway): State<Arc<GatewayState>>,
     principal: RequestPrincipal,
@@ -150,7 +151,7 @@ pub async fn delete(
     state::json(StatusCode::OK, &DeletedView { deleted: key.to_string() })
 }
 
-/// Makes a change of the registry, and waits until every live node has it. Returns its log index.
+/// Commits a registry change and waits until every live node has applied it. Returns its log index.
 async fn change(
     gateway: &GatewayState,
     key: &FunctionKey,
@@ -168,22 +169,25 @@ async fn change(
     }
     let everywhere = consensus.wait_applied_everywhere(applied.index, Instant::now() + SPREAD);
     everywhere.await.map_err(|error| {
-        let detail = format!("the change of {key} is made, but not every node has it yet: {error}");
+        let detail = format!(
+            "the change to {key} was committed, but not every node has applied it yet: {error}"
+        );
         ApiError::new(Errno::Unavailable, detail)
     })?;
     Ok(applied.index)
 }
 
-/// Checks and hashes a module, which takes longer than a control thread may be held.
+/// Validates and hashes a module on the blocking pool, so that no control thread is stalled.
 async fn inspect(bytes: Bytes, control: &tokio::runtime::Handle) -> Result<BlobHash, ApiError> {
     let work = move || check_program(&bytes).map(|()| BlobHash::of(&bytes)).map_err(upload::unfit);
     let failed =
-        |error| ApiError::new(Errno::Failed, format!("reading the module failed: {error}"));
+        |error| ApiError::new(Errno::Failed, format!("failed to validate the module: {error}"));
     control.spawn_blocking(work).await.map_err(failed)?
 }
 
 fn missing(key: &FunctionKey) -> ApiError {
-    let detail = format!("there is no function {key}; `faasm functions {}` lists them", key.user);
+    let detail =
+        format!("function {key} not found; list functions with `faasm functions {}`", key.user);
     ApiError::new(Errno::NoEnt, detail)
 }
 

@@ -1,5 +1,5 @@
-//! An entry point for tests that feed malformed requests to the gateway's readers without a node
-//! behind them: the routes parse all that a request asks for, and do nothing. Not part of the API.
+//! A harness for fuzzing the gateway's request parsers without a node. Its routes parse each
+//! request completely and have no effect. Not part of the API.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -27,10 +27,9 @@ use super::user_limits::ConnectionUser;
 use crate::config::GatewayOptions;
 use crate::id::CallId;
 
-/// Largest body taken, in bytes.
 const BODY: usize = 64 << 10;
 
-/// The gateway's readers behind its own limits.
+/// The gateway's request parsers behind its admission control.
 pub struct GatewayReaders {
     front: Arc<AdmittedRoutes>,
     budget: BodyBudget,
@@ -50,8 +49,8 @@ impl Default for GatewayReaders {
 }
 
 impl GatewayReaders {
-    /// Serves the bytes of one connection, which the client then closes for writing; returns what
-    /// is answered. Needs a runtime with timers.
+    /// Serves one connection on which the client sends `bytes` and then half-closes. Returns the
+    /// response bytes. Needs a runtime with timers.
     pub async fn serve(&self, bytes: &[u8]) -> Vec<u8> {
         let (mut client, server) = tokio::io::duplex(bytes.len().max(1));
         let front = self.front.clone();
@@ -66,14 +65,14 @@ impl GatewayReaders {
         });
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
-            // Else it would not answer what came before the end.
+            // Otherwise hyper would not respond to requests that precede the half-close.
             .half_close(true)
             .max_headers(100)
             .max_header_size(MAX_HEAD)
             .serve_connection(TokioIo::new(server), service);
         let talk = async {
             let mut answer = Vec::new();
-            // Whatever the server does with the connection is an answer.
+            // The server may close the connection at any point.
             let _ = client.write_all(bytes).await;
             let _ = client.shutdown().await;
             let _ = client.read_to_end(&mut answer).await;
@@ -82,7 +81,7 @@ impl GatewayReaders {
         tokio::join!(async { drop(connection.await) }, talk).1
     }
 
-    /// Bytes that requests still hold.
+    /// Bytes still reserved from the body budget.
     pub fn held(&self) -> usize {
         16 * BODY - self.budget.left()
     }

@@ -1,4 +1,5 @@
-//! `POST /v1/functions/{user}/{name}/invoke`: the hot path. No JSON on the way of a success.
+//! `POST /v1/functions/{user}/{name}/invoke`. This is the hot path: a successful synchronous call
+//! involves no JSON.
 
 use std::sync::Arc;
 
@@ -19,7 +20,8 @@ use crate::api::calls::{CALL_HEADER, NODE_HEADER, RESULT_HEADER, SubmittedView};
 use crate::errno::Errno;
 use crate::records::FinishedCall;
 
-/// Runs a function: its output with its result in a header, or 202 with the call's id.
+/// Invokes a function. A synchronous call responds with the output, and the return value in a
+/// header; a durable call responds with 202 and the call id.
 pub async fn invoke(
     State(gateway): State<Arc<GatewayState>>,
     principal: RequestPrincipal,
@@ -39,7 +41,7 @@ pub async fn invoke(
         body::read(body, gateway.options.body_bytes, &gateway.budget.of(&principal.name)).await?;
     invoke.input = std::mem::take(&mut held.bytes);
     if invoke.trace == 0 {
-        // Drawn here, so that the span below has it too.
+        // Generated here, so that the span below carries it too.
         invoke.trace = rand::random();
     }
     let span = tracing::debug_span!(
@@ -59,8 +61,7 @@ pub async fn invoke(
         let streamed = gateway.handles.invoker.stream(invoke).instrument(span).await?;
         return Ok(jobs::streamed(streamed));
     }
-    // Awaited here, not spawned: when the client leaves, this future is dropped and with it the
-    // call.
+    // Awaited, not spawned, so that a client disconnect drops this future and cancels the call.
     let finished = gateway.handles.invoker.invoke(invoke).instrument(span).await?;
     let is_bad = fail_status && finished.result != Ok(0);
     let mut response = finish(finished)?;
@@ -70,18 +71,18 @@ pub async fn invoke(
     Ok(response)
 }
 
-/// A draining node makes no new calls: they would be lost when it is removed.
+/// A draining node rejects new calls, which would be lost when it is removed.
 fn in_service(gateway: &GatewayState) -> Result<(), ApiError> {
     let me = gateway.handles.node;
     match gateway.handles.consensus.membership().get(me) {
-        Some(member) if member.draining => {
-            Err(ApiError::new(Errno::Unavailable, format!("{me} drains: ask another node")))
-        }
+        Some(member) if member.draining => Err(ApiError::new(
+            Errno::Unavailable,
+            format!("node {me} is draining; send the request to another node"),
+        )),
         _ => Ok(()),
     }
 }
 
-/// The response to a call that ended.
 fn finish(finished: FinishedCall) -> HandlerResult {
     let result = finished.result.map_err(|error| ApiError::from(error).of_call(finished.call))?;
     let mut response = state::bytes(finished.output).into_response();

@@ -1,4 +1,4 @@
-//! A client that takes no bytes: writes to it have a deadline.
+//! A write timeout for clients that stop reading.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -8,8 +8,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
-/// A stream whose writes fail with [`io::ErrorKind::TimedOut`] once the other side took nothing
-/// for `limit`: a response that nobody reads would hold its memory for ever.
+/// A stream whose writes fail with [`io::ErrorKind::TimedOut`] after making no progress for
+/// `limit`. Otherwise an unread response would hold its memory forever.
 pub struct WriteDeadline<S> {
     stream: S,
     limit: Duration,
@@ -18,12 +18,10 @@ pub struct WriteDeadline<S> {
 }
 
 impl<S> WriteDeadline<S> {
-    /// Wraps a stream.
     pub fn new(stream: S, limit: Duration) -> Self {
         Self { stream, limit, blocked: None }
     }
 
-    /// The stream itself.
     pub fn into_inner(self) -> S {
         self.stream
     }
@@ -43,7 +41,7 @@ impl<S> WriteDeadline<S> {
             Poll::Pending => Poll::Pending,
             Poll::Ready(()) => Poll::Ready(Err(io::Error::new(
                 io::ErrorKind::TimedOut,
-                "the client takes nothing",
+                "the client stopped reading the response",
             ))),
         }
     }

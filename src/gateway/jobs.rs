@@ -1,4 +1,4 @@
-//! MPI jobs over HTTP: how many ranks and where, and what they write, as they do.
+//! The query parameters of MPI jobs, and streaming responses for output and logs.
 
 use std::convert::Infallible;
 
@@ -15,10 +15,9 @@ use crate::jobs::{HostSpec, JobSpec, RankMapping};
 use crate::records::InvokeRequest;
 use crate::records::follow::{LogFollower, StreamedCall};
 
-/// Most hosts of a job.
 const MAX_HOSTS: usize = 1024;
 
-/// The parameters of an invocation that are about a job.
+/// The MPI-specific query parameters of an invocation.
 #[derive(Debug, Default)]
 pub struct JobParameters {
     ranks: Option<u32>,
@@ -29,12 +28,12 @@ pub struct JobParameters {
 }
 
 impl JobParameters {
-    /// Takes a parameter, and returns whether it is one of a job.
+    /// Consumes a query parameter. Returns false if it is not a job parameter.
     pub fn takes(&mut self, name: &str, value: &str) -> Result<bool, ApiError> {
         match name {
             "mpi" => {
                 let ranks =
-                    value.parse().map_err(|_| query::bad(name, "give a number of ranks"))?;
+                    value.parse().map_err(|_| query::bad(name, "expected a number of ranks"))?;
                 self.ranks = Some(ranks);
             }
             "map_by" => {
@@ -46,7 +45,7 @@ impl JobParameters {
                     value.split(',').map(str::parse).collect();
                 self.hosts = hosts.map_err(|why| query::bad(name, why))?;
                 if self.hosts.len() > MAX_HOSTS {
-                    return Err(query::bad(name, format!("at most {MAX_HOSTS} are allowed")));
+                    return Err(query::bad(name, format!("at most {MAX_HOSTS} hosts are allowed")));
                 }
             }
             "tag_output" => self.tag_output = query::switch(name, value)?,
@@ -56,13 +55,13 @@ impl JobParameters {
         Ok(true)
     }
 
-    /// The job, if one is asked for.
+    /// Builds the job specification; `None` if the invocation is not an MPI job.
     pub fn spec(self, invoke: &InvokeRequest) -> Result<Option<JobSpec>, ApiError> {
         let Some(ranks) = self.ranks else {
             let (placed, talks) =
                 (self.map_by.is_some() || !self.hosts.is_empty(), self.tag_output || self.stdin);
             return match placed || talks {
-                true => Err(ApiError::invalid("map_by, hosts, tag_output and stdin go with mpi=N")),
+                true => Err(ApiError::invalid("map_by, hosts, tag_output and stdin require mpi=N")),
                 false => Ok(None),
             };
         };
@@ -77,8 +76,8 @@ impl JobParameters {
     }
 }
 
-/// The answer to a call whose output is read while it runs: what it writes, as it does; then the
-/// body ends, and the call's record has its result. A reader that leaves before cancels it.
+/// Streams what a running call writes. The result is in the call record once the body ends. A
+/// client that disconnects earlier cancels the call.
 pub fn streamed(call: StreamedCall) -> Response {
     let id = state::id_header(call.call());
     let body = Body::from_stream(stream::unfold(call, |mut call| async move {
@@ -89,7 +88,7 @@ pub fn streamed(call: StreamedCall) -> Response {
     response
 }
 
-/// The log of a call, from its beginning and as it grows.
+/// Streams a call's log from the beginning, following it as it grows.
 pub fn followed(follower: LogFollower) -> Response {
     plain(Body::from_stream(stream::unfold(follower, |mut follower| async move {
         match follower.next().await {

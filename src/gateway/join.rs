@@ -1,4 +1,4 @@
-//! Nodes that join, drain and leave: `/v1/nodes/join`, `/v1/nodes/tokens`, `/v1/nodes/{id}`.
+//! Joining, draining and removing nodes: `/v1/nodes/join`, `/v1/nodes/tokens`, `/v1/nodes/{id}`.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -24,23 +24,20 @@ use crate::net::{Admission, CertificateAuthority, authority_hash};
 use crate::wire::consensus::{CommandResponse, ConsensusCommand};
 use crate::wire::members::{ClusterAuthority, JoinToken, MemberCommand, TokenHash};
 
-/// Largest body of a request here, in bytes.
 const MAX_BODY: usize = 64 << 10;
-/// Longest time until a change is applied: far above a change of leader.
+/// Much longer than a leader election.
 const PROPOSE: Duration = Duration::from_secs(10);
-/// Longest time until the session of a stopped node has ended, and how often that is checked.
+/// How long to wait for the session of a stopped node to expire.
 const ENDS: Duration = Duration::from_secs(8);
 const LOOK: Duration = Duration::from_millis(100);
-/// Longest time until every live node knows of a change.
+/// Timeout for every live node to apply a change.
 const SPREAD: Duration = Duration::from_secs(15);
-/// Longest time that other nodes may take to say which blobs they have.
+/// Timeout for other nodes to report which blobs they hold.
 const COUNT: Duration = Duration::from_secs(5);
-/// Longest time for which a join token is valid.
 const MAX_TOKEN_AGE: Duration = Duration::from_secs(365 * 24 * 3600);
-/// What a join token begins with.
 const TOKEN_PREFIX: &str = "faasm_join";
 
-/// `POST /v1/nodes/join`: admits a node that shows a join token. It needs no other token.
+/// `POST /v1/nodes/join`: admits a node. The join token in the body is the only credential.
 pub async fn join(State(gateway): State<Arc<GatewayState>>, request: Request) -> HandlerResult {
     let asked: JoinRequest = read_json(&gateway, request).await?;
     let admission = Admission::parse(&asked.request_pem)
@@ -48,7 +45,7 @@ pub async fn join(State(gateway): State<Arc<GatewayState>>, request: Request) ->
     let (quic, http) = (address("quic", &asked.quic)?, address("http", &asked.http)?);
     let replaces = asked.replaces.as_deref().map(str::parse::<NodeId>).transpose()?;
     if let Some(node) = replaces {
-        let how = "or name the node whose disk was lost";
+        let how = "or specify the node whose disk was lost";
         // The node may have stopped a moment ago.
         let until = Instant::now() + ENDS;
         while must_be_down(&gateway, node, how).is_err() && Instant::now() < until {
@@ -68,7 +65,12 @@ pub async fn join(State(gateway): State<Arc<GatewayState>>, request: Request) ->
     };
     let node = match change(&gateway, join).await? {
         CommandResponse::Joined(node) => node,
-        other => return Err(ApiError::new(Errno::Failed, format!("no node was made: {other:?}"))),
+        other => {
+            return Err(ApiError::new(
+                Errno::Failed,
+                format!("unexpected response to the join command: {other:?}"),
+            ));
+        }
     };
     let ca = CertificateAuthority::from_pem(authority.cert_pem.clone(), &authority.key_pem)
         .map_err(|error| ApiError::new(Errno::Failed, error.to_string()))?
@@ -78,7 +80,7 @@ pub async fn join(State(gateway): State<Arc<GatewayState>>, request: Request) ->
     let cert_pem = admission
         .sign(&ca, node, &addrs)
         .map_err(|error| ApiError::new(Errno::Failed, error.to_string()))?;
-    tracing::info!(%node, %quic, %http, "a node joined");
+    tracing::info!(%node, %quic, %http, "node joined");
     state::json(StatusCode::OK, &answer(&gateway, node, &authority, cert_pem, ca.cluster()))
 }
 
@@ -106,13 +108,13 @@ fn answer(
     }
 }
 
-/// The authority's certificates that are trusted now, in PEM.
+/// The currently trusted CA certificates, in PEM.
 fn trusted(authority: &ClusterAuthority) -> String {
     let previous = authority.previous.as_deref().unwrap_or_default();
     format!("{}{previous}", authority.cert_pem)
 }
 
-/// `POST /v1/nodes/tokens`: makes a join token.
+/// `POST /v1/nodes/tokens`: creates a join token.
 pub async fn make_token(
     State(gateway): State<Arc<GatewayState>>,
     request: Request,
@@ -121,7 +123,7 @@ pub async fn make_token(
     let age = Duration::from_secs(asked.expires_s);
     if age.is_zero() || age > MAX_TOKEN_AGE {
         let most = MAX_TOKEN_AGE.as_secs();
-        return Err(ApiError::invalid(format!("expires_s: 1 to {most} seconds are allowed")));
+        return Err(ApiError::invalid(format!("expires_s must be between 1 and {most} seconds")));
     }
     let authority = authority(&gateway.handles.consensus.membership())?;
     let ca = authority_hash(&authority.cert_pem)
@@ -163,7 +165,7 @@ pub async fn revoke_token(
     state::json(StatusCode::OK, &RevokedView { revoked: name })
 }
 
-/// `PUT /v1/nodes/{id}/drain`: the node takes no new calls, and gives up its vote and its blobs.
+/// `PUT /v1/nodes/{id}/drain`: the node stops accepting calls, and hands over its vote and blobs.
 pub async fn drain(
     State(gateway): State<Arc<GatewayState>>,
     NodePath(node): NodePath,
@@ -171,7 +173,7 @@ pub async fn drain(
     set_draining(&gateway, node, true).await
 }
 
-/// `DELETE /v1/nodes/{id}/drain`: the node takes calls again.
+/// `DELETE /v1/nodes/{id}/drain`: the node accepts calls again.
 pub async fn undrain(
     State(gateway): State<Arc<GatewayState>>,
     NodePath(node): NodePath,
@@ -185,18 +187,18 @@ async fn set_draining(gateway: &GatewayState, node: NodeId, draining: bool) -> H
         member.node != node && !member.draining && member.session.is_some()
     };
     if draining && !members.iter().any(|member| stays(&member)) {
-        let detail = format!("{node} cannot be drained: no other node is up and takes calls");
+        let detail = format!("cannot drain node {node}: no other node is up and accepting calls");
         return Err(ApiError::invalid(detail));
     }
     change(gateway, MemberCommand::SetDraining { node, draining }).await?;
     let state = if draining { "draining" } else { "active" };
-    tracing::info!(%node, state, "a node changed its state");
+    tracing::info!(%node, state, "node state changed");
     let view = ChangedView { node: node.to_string(), state: state.to_owned() };
     state::json(StatusCode::OK, &view)
 }
 
-/// `DELETE /v1/nodes/{id}`: removes a node for ever. One that is up must have been drained, unless
-/// `?force` says otherwise: its running calls end then.
+/// `DELETE /v1/nodes/{id}`: removes a node permanently. A live node must be drained first, unless
+/// `?force` is given, which terminates its running calls.
 pub async fn remove(
     State(gateway): State<Arc<GatewayState>>,
     NodePath(node): NodePath,
@@ -207,23 +209,23 @@ pub async fn remove(
         must_be_down(
             &gateway,
             node,
-            "or remove it at once with force, which ends what runs there",
+            "or force its removal, which terminates the calls running on it",
         )?;
     }
     change(&gateway, MemberCommand::Remove { node }).await?;
-    tracing::info!(%node, "a node was removed");
+    tracing::info!(%node, "node removed");
     let view = ChangedView { node: node.to_string(), state: "removed".to_owned() };
     state::json(StatusCode::OK, &view)
 }
 
-/// Refuses to remove a node that is up; `or` says what to do instead.
+/// Fails if the node is up and not draining. `alternative` is a second remedy for the message.
 fn must_be_down(gateway: &GatewayState, node: NodeId, or: &str) -> Result<(), ApiError> {
     let members = gateway.handles.consensus.members();
     let member = members.iter().find(|member| member.node == node);
     if member.is_none_or(|member| member.session.is_none() || member.draining) {
         return Ok(());
     }
-    let detail = format!("{node} is up: drain it first (`faasm nodes drain {node}`), {or}");
+    let detail = format!("node {node} is up; drain it first (`faasm nodes drain {node}`), {or}");
     Err(ApiError::new(Errno::Again, detail).with_status(StatusCode::CONFLICT))
 }
 
@@ -253,7 +255,7 @@ pub async fn this(
     state::json(StatusCode::OK, &view)
 }
 
-/// Makes a change of the members, and waits until every live node knows of it.
+/// Commits a membership change and waits until every live node has applied it.
 async fn change(
     gateway: &GatewayState,
     command: MemberCommand,
@@ -263,7 +265,7 @@ async fn change(
         consensus.propose(ConsensusCommand::Member(command), Instant::now() + PROPOSE).await?;
     match applied.response {
         CommandResponse::NotFound => {
-            return Err(ApiError::new(Errno::NoEnt, "there is no such node or token"));
+            return Err(ApiError::new(Errno::NoEnt, "no such node or join token"));
         }
         CommandResponse::Refused(why) | CommandResponse::OverQuota(why) => {
             return Err(ApiError::invalid(why));
@@ -272,7 +274,8 @@ async fn change(
     }
     let everywhere = consensus.wait_applied_everywhere(applied.index, Instant::now() + SPREAD);
     everywhere.await.map_err(|error| {
-        let detail = format!("the change is made, but not every node has it yet: {error}");
+        let detail =
+            format!("the change was committed, but not every node has applied it yet: {error}");
         ApiError::new(Errno::Unavailable, detail)
     })?;
     Ok(applied.response)
@@ -280,8 +283,8 @@ async fn change(
 
 fn authority(membership: &MemberTable) -> Result<ClusterAuthority, ApiError> {
     membership.authority().cloned().ok_or_else(|| {
-        let detail = "the cluster has no signing key, so that no node can join: its first node \
-                      needs `ca-key.pem` beside its certificate when the cluster begins";
+        let detail = "nodes cannot join because the cluster has no CA signing key; the first node needs \
+             `ca-key.pem` next to its certificate when the cluster is created";
         ApiError::new(Errno::Unavailable, detail)
     })
 }
@@ -292,9 +295,12 @@ fn token_hash(token: &str) -> TokenHash {
 
 fn address(what: &str, text: &str) -> Result<SocketAddr, ApiError> {
     let bad = |why: &str| ApiError::invalid(format!("{what}: `{text}` {why}"));
-    let address: SocketAddr = text.parse().map_err(|_| bad("is no IP:PORT"))?;
+    let address: SocketAddr = text.parse().map_err(|_| bad("is not a valid IP:PORT address"))?;
     if address.port() == 0 || address.ip().is_unspecified() {
-        return Err(bad("is nowhere: name the address by which other nodes reach this one"));
+        return Err(bad(
+            "is not a reachable address; specify the address at which other nodes can reach \
+             this node",
+        ));
     }
     Ok(address)
 }
@@ -306,5 +312,5 @@ async fn read_json<T: DeserializeOwned>(
     let held = body::read(request.into_body(), MAX_BODY, &gateway.budget).await?;
     let bytes = if held.bytes.is_empty() { b"{}" } else { &held.bytes[..] };
     serde_json::from_slice(bytes)
-        .map_err(|error| ApiError::invalid(format!("the body is not what is asked for: {error}")))
+        .map_err(|error| ApiError::invalid(format!("invalid request body: {error}")))
 }

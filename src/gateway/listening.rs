@@ -1,23 +1,22 @@
-//! Keeps new connections away from a listening socket before it is closed.
+//! Blocks new connections to a listening socket before it is closed.
 //!
-//! The kernel completes connections by itself and holds them until they are accepted; those that it
-//! holds when the listener is closed are reset, though their clients have sent requests. A packet
-//! filter drops packets that would begin a new connection. So all existing connections can be
-//! accepted, and the listener is closed with none in its queue. A client whose first packet was
-//! dropped sends it again after a second, and is refused then: it has sent nothing.
+//! The kernel completes handshakes on its own and queues the connections until they are accepted.
+//! Closing the listener resets the queued ones, although their clients may have sent requests. A
+//! socket filter that drops SYN packets lets the server empty the queue before it closes the
+//! listener. A client whose SYN was dropped retransmits it after a second and gets "connection
+//! refused", without having sent a request.
 
 use std::io;
 use std::os::fd::AsRawFd;
 
 use tokio::net::TcpListener;
 
-/// Where the flags are in a TCP header, which is where the packets of a TCP socket begin.
+/// The offset of the flags in the TCP header, at which a TCP socket's filter input starts.
 const FLAGS_AT: u32 = 13;
 const SYN: u32 = 0x02;
 const ACK: u32 = 0x10;
 
-/// Instructions of the classic packet filter: the flags of a packet, those that matter, and whether
-/// it begins a connection; none or all of the packet is passed.
+/// A classic BPF program that drops packets with SYN but not ACK, and passes all others.
 const KEEP_OUT: [libc::sock_filter; 5] = [
     step(libc::BPF_LD | libc::BPF_B | libc::BPF_ABS, 0, FLAGS_AT),
     step(libc::BPF_ALU | libc::BPF_AND | libc::BPF_K, 0, SYN | ACK),
@@ -26,18 +25,18 @@ const KEEP_OUT: [libc::sock_filter; 5] = [
     step(libc::BPF_RET | libc::BPF_K, 0, u32::MAX),
 ];
 
-/// `other`: how many instructions are passed over when a comparison does not hold.
+/// Builds a BPF instruction, which skips `jump_if_false` instructions if its comparison fails.
 const fn step(code: u32, other: u8, k: u32) -> libc::sock_filter {
     libc::sock_filter { code: code as u16, jt: 0, jf: other, k }
 }
 
-/// From now on no new connections come to `listener`; those that were begun still do.
+/// Blocks new connections to `listener`. Handshakes in progress still complete.
 pub fn keep_out_new(listener: &TcpListener) -> io::Result<()> {
     let mut steps = KEEP_OUT;
     let program = libc::sock_fprog { len: steps.len() as u16, filter: steps.as_mut_ptr() };
-    // SAFETY: the descriptor is that of a socket that lives during the call; the option's value is
-    // a `sock_fprog`, whose size is told, and which points to as many instructions as it says. The
-    // kernel copies them before it returns.
+    // SAFETY: `listener` keeps the descriptor open during the call. The option value is a
+    // `sock_fprog` of the given size, which points to `len` instructions. The kernel copies them
+    // before it returns.
     let set = unsafe {
         libc::setsockopt(
             listener.as_raw_fd(),

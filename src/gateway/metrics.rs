@@ -1,51 +1,45 @@
-//! The gateway's metrics. Handles are looked up once, not at every request.
+//! The gateway's metrics. Handles are looked up once, not per request.
 
 use std::time::Instant;
 
 use metrics::{Counter, Gauge, Histogram};
 
-/// Requests answered, by route and class of status.
 pub const REQUESTS: &str = "faasm_http_requests_total";
-/// Time from a request's head to its response, by route.
 pub const SECONDS: &str = "faasm_http_request_seconds";
-/// Requests under way.
 pub const UNDER_WAY: &str = "faasm_http_requests_under_way";
-/// Connections open.
 pub const CONNECTIONS: &str = "faasm_http_connections";
-/// Connections refused because too many were open.
 pub const REFUSED: &str = "faasm_http_connections_refused_total";
-/// Requests whose client went away before the response.
 pub const ABANDONED: &str = "faasm_http_requests_abandoned_total";
-/// Bytes of files that came for jobs that run, because a rank read them.
 pub const JOB_FILES: &str = "faasm_job_files_received_bytes_total";
 
-/// Describes the metrics to the recorder.
+/// Registers the metrics' descriptions.
 pub fn describe() {
-    metrics::describe_counter!(REQUESTS, "HTTP requests answered, by route and class of status");
-    metrics::describe_histogram!(SECONDS, "Seconds from a request's head to its response");
-    metrics::describe_gauge!(UNDER_WAY, "HTTP requests under way");
-    metrics::describe_gauge!(CONNECTIONS, "HTTP connections open");
-    metrics::describe_counter!(REFUSED, "HTTP connections refused: too many were open");
-    metrics::describe_counter!(JOB_FILES, "Bytes of files sent to jobs since a rank read them");
-    metrics::describe_counter!(ABANDONED, "HTTP requests whose client left before the response");
+    metrics::describe_counter!(REQUESTS, "HTTP requests completed, by route and status class");
+    metrics::describe_histogram!(
+        SECONDS,
+        "Time from receiving a request head to the response, in seconds"
+    );
+    metrics::describe_gauge!(UNDER_WAY, "HTTP requests in flight");
+    metrics::describe_gauge!(CONNECTIONS, "Open HTTP connections");
+    metrics::describe_counter!(REFUSED, "HTTP connections rejected at a connection limit");
+    metrics::describe_counter!(JOB_FILES, "Bytes of files uploaded on demand to running jobs");
+    metrics::describe_counter!(
+        ABANDONED,
+        "HTTP requests whose client disconnected before the response"
+    );
 }
 
-/// The kind of a request, for metrics and admission.
+/// The category of a request, for metrics and admission control.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RouteKind {
-    /// An invocation.
     Invoke,
-    /// The registry.
     Functions,
-    /// Calls and their records.
     Calls,
     /// Values, locks and shards.
     State,
-    /// Nodes.
     Nodes,
-    /// Health, readiness, metrics: answered also by a node that is full.
+    /// Health, readiness and metrics, which are exempt from the request limits.
     Watch,
-    /// Anything else.
     Other,
 }
 
@@ -60,7 +54,6 @@ impl RouteKind {
         (Self::Other, "other"),
     ];
 
-    /// The route of a path.
     pub fn of(path: &str) -> Self {
         match path.strip_prefix("/v1/") {
             Some(rest) if rest.starts_with("functions") => match rest.ends_with("/invoke") {
@@ -77,33 +70,29 @@ impl RouteKind {
     }
 }
 
-/// The handles.
 pub struct HttpMetrics {
     routes: Vec<RouteMetrics>,
     abandoned: Counter,
     under_way: Gauge,
-    /// See [`CONNECTIONS`].
     pub connections: Gauge,
-    /// See [`REFUSED`].
     pub refused: Counter,
 }
 
-/// The classes of status that this API answers with.
 const CLASSES: [&str; 4] = ["2xx", "3xx", "4xx", "5xx"];
 
-/// Which of [`CLASSES`] a status is in.
+/// The index of a status in [`CLASSES`].
 fn class(status: u16) -> Option<usize> {
     usize::from(status / 100).checked_sub(2).filter(|class| *class < CLASSES.len())
 }
 
 struct RouteMetrics {
     seconds: Histogram,
-    /// By [`class`].
+    /// Indexed by [`class`].
     classes: [Counter; CLASSES.len()],
 }
 
 impl HttpMetrics {
-    /// Looks the handles up in the recorder that is installed now.
+    /// Looks up the handles in the currently installed recorder.
     pub fn new() -> Self {
         let of = |name: &'static str| RouteMetrics {
             seconds: metrics::histogram!(SECONDS, "route" => name),
@@ -119,7 +108,7 @@ impl HttpMetrics {
         }
     }
 
-    /// Counts a request that begins; tell its status to what is returned.
+    /// Starts timing a request. The caller reports the status to the returned guard.
     pub fn begin(&self, route: RouteKind) -> TimedRequest<'_> {
         self.under_way.increment(1.0);
         TimedRequest { metrics: self, route, started: Instant::now(), status: 0 }
@@ -132,7 +121,7 @@ impl Default for HttpMetrics {
     }
 }
 
-/// A request under way; counted when dropped, as abandoned if it never got a status.
+/// A request in flight. It is counted on drop, as abandoned if it has no status.
 pub struct TimedRequest<'a> {
     metrics: &'a HttpMetrics,
     route: RouteKind,
@@ -141,7 +130,6 @@ pub struct TimedRequest<'a> {
 }
 
 impl TimedRequest<'_> {
-    /// The request was answered.
     pub fn answered(mut self, status: u16) {
         self.status = status;
     }

@@ -1,5 +1,5 @@
-//! The checks of every request before its route: the size of its head, its caller, the limits of
-//! the node and of the user, and metrics.
+//! Processing common to all requests before routing: head size limits, authentication, admission
+//! control for the node and the user, and metrics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,25 +20,22 @@ use crate::api::MAX_URI;
 use crate::config::GatewayOptions;
 use crate::errno::Errno;
 
-/// Most bytes of header names and values.
+/// Maximum total size of header names and values.
 pub const MAX_HEADERS: usize = 16 << 10;
-/// Most bytes of a head that are read at all; past it the connection ends with a bare 431.
+/// Maximum size of a request head. Beyond it, hyper sends a bare 431 and closes the connection.
 pub const MAX_HEAD: usize = 64 << 10;
 
-/// The routes behind admission.
+/// The router, wrapped in authentication and admission control.
 pub struct AdmittedRoutes {
     router: Router,
     directory: Arc<UserDirectory>,
-    /// The limits of each user.
     pub lanes: UserLimits,
     requests: usize,
     under_way: AtomicUsize,
-    /// The gateway's metrics.
     pub metrics: HttpMetrics,
 }
 
 impl AdmittedRoutes {
-    /// The routes behind these limits, for the users in `directory`.
     pub fn new(
         router: Router,
         directory: Arc<UserDirectory>,
@@ -54,8 +51,7 @@ impl AdmittedRoutes {
         })
     }
 
-    /// Answers a request that came on a connection. Dropping the future drops whatever the request
-    /// waits for.
+    /// Handles a request. Dropping the future cancels it.
     pub async fn handle(
         self: Arc<Self>,
         connection: &ConnectionUser,
@@ -75,13 +71,14 @@ impl AdmittedRoutes {
                 Err(never) => match never {},
             },
         };
-        // Outputs, values and files share the page's origin: a browser must not take them for code.
+        // Outputs, values and files share the web UI's origin, so a browser must not run them as
+        // code.
         response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         timed.answered(response.status().as_u16());
         response
     }
 
-    /// Identifies the caller, for the route, and takes the request's permits.
+    /// Authenticates the request, stores the result in its extensions, and acquires its permits.
     fn admit(
         &self,
         route: RouteKind,
@@ -115,15 +112,15 @@ impl AdmittedRoutes {
 
     fn full(&self) -> ApiError {
         let detail = format!(
-            "{} requests are under way here, the most that this node takes; try again or ask \
-             another node",
+            "this node has reached its limit on requests in flight ({}); retry, or use another \
+             node",
             self.requests
         );
         ApiError::new(Errno::Full, detail)
     }
 }
 
-/// The permit of a request under way.
+/// Counts a request against the node's limit until it is dropped.
 struct RequestPlace<'a> {
     under_way: &'a AtomicUsize,
 }
@@ -135,7 +132,7 @@ impl Drop for RequestPlace<'_> {
 }
 
 fn check_head(request: &Request<Body>) -> Result<(), ApiError> {
-    // No route takes a partial body, and each would mistake it for the whole (RFC 9110, 14.5).
+    // No route accepts a partial body; each would mistake it for the whole (RFC 9110, 14.5).
     if !request.method().is_safe() && request.headers().contains_key(http::header::CONTENT_RANGE) {
         return Err(ApiError::invalid(
             "Content-Range is not supported: send the whole body, or write a part of a value with \
@@ -146,15 +143,14 @@ fn check_head(request: &Request<Body>) -> Result<(), ApiError> {
     let length = uri.path_and_query().map_or(0, |text| text.as_str().len());
     if length > MAX_URI {
         let detail = format!(
-            "path and query have {length} bytes, more than the {MAX_URI} allowed; send what is \
-             long as the function's input"
+            "the path and query are {length} bytes long, but the limit is {MAX_URI}; send large \
+             data as the function's input"
         );
         return Err(ApiError::new(Errno::TooBig, detail).with_status(StatusCode::URI_TOO_LONG));
     }
     let length = header_bytes(request.headers());
     if length > MAX_HEADERS {
-        let detail =
-            format!("the headers have {length} bytes, more than the {MAX_HEADERS} allowed");
+        let detail = format!("the headers are {length} bytes long, but the limit is {MAX_HEADERS}");
         let status = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
         return Err(ApiError::new(Errno::TooBig, detail).with_status(status));
     }

@@ -1,16 +1,17 @@
-//! The gateway: the HTTP API of a node, the same through any node.
+//! The gateway: a node's HTTP API. Every node serves the same API.
 //!
-//! The table in [`routes`] has all requests and who may use them; [`access`] enforces that, and
-//! [`openapi`] describes each. [`page`] is a client of these requests, for browsers. Off loopback
-//! everything is HTTPS, and every request for data needs a token.
+//! [`routes`] lists each route with its required access level, [`access`] enforces that level, and
+//! [`openapi`] documents the route. [`page`] is the web UI, a client of the same API. On a
+//! non-loopback address, the gateway serves only HTTPS and every request for data needs a token.
 //!
-//! An error is answered as `{"error":{"code","detail","call"}}`; [`error`] has the table of codes
-//! and statuses. A request passes the [`server`] (connections, [`tls`]), the [`middleware`] (size
-//! of its head, whose it is, admission for the node and by [`user_limits`] for its user), its
-//! route, and a pure function that reads it. The JSON of answers is in [`api`](crate::api).
+//! A request passes through the [`server`] (connections and [`tls`]), the [`middleware`] (head size
+//! limits, authentication, admission control for the node and, in [`user_limits`], for the user),
+//! and its handler, which parses it with a pure function. The JSON response types are in
+//! [`api`](crate::api). Errors have the form `{"error":{"code","detail","call"}}`; [`error`] maps
+//! their codes to statuses.
 //!
-//! A client that goes away cancels its synchronous call: hyper drops the request's future, and with
-//! it the future of the call, which is awaited in the handler and never spawned.
+//! A client that disconnects cancels its synchronous call: hyper drops the request's future, and
+//! with it the call's future, which the handler awaits and never spawns.
 
 pub mod access;
 pub mod body;
@@ -68,40 +69,35 @@ use crate::net::NodeIdentity;
 use crate::telemetry;
 use middleware::AdmittedRoutes;
 
-/// How often the samples of histograms are summed when nobody asks for them.
+/// How often histogram samples are aggregated, so that they do not pile up between scrapes.
 const UPKEEP: Duration = Duration::from_secs(5);
 
-/// Why the API could not be served.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// Nobody could show a token.
+    /// No client could authenticate.
     #[error(
-        "HTTP address {0} is not on loopback, where every request needs a token, and this new \
-         cluster has no admin: put `admin_token_hash`, as `faasm cert init` prints it, into the \
-         cluster file, or use 127.0.0.1 or [::1]"
+        "HTTP address {0} is not a loopback address, so requests need a token, but this new \
+         cluster has no admin; add the `admin_token_hash` printed by `faasm cert init` to the \
+         cluster file, or listen on 127.0.0.1 or [::1]"
     )]
     NoAdmin(SocketAddr),
-    /// The node's certificate is of no use.
     #[error(transparent)]
     Certificate(#[from] UnusableIdentity),
-    /// The address cannot be listened on.
-    #[error("HTTP address {0} cannot be listened on: {1}; is it taken by another node?")]
+    #[error("failed to listen on HTTP address {0}: {1}; check whether another node is using it")]
     Listen(SocketAddr, std::io::Error),
 }
 
-/// What the API is served with.
+/// The arguments of [`serve`].
 pub struct GatewaySetup {
-    /// Where to listen; off loopback with TLS and tokens only.
+    /// The listen address. A non-loopback address requires TLS and tokens.
     pub address: SocketAddr,
-    /// The node.
     pub handles: NodeHandles,
-    /// Settings.
     pub options: GatewayOptions,
     /// The node's certificate.
     pub identity: NodeIdentity,
 }
 
-/// The API of a node, being served.
+/// A running gateway.
 pub struct GatewayServer {
     server: HttpServer,
     tls: Option<ClientTls>,
@@ -109,34 +105,34 @@ pub struct GatewayServer {
 }
 
 impl GatewayServer {
-    /// Where it listens; port 0 is resolved.
+    /// The bound address, with the actual port if port 0 was requested.
     pub fn local_addr(&self) -> SocketAddr {
         self.server.local_addr()
     }
 
-    /// Shows clients another certificate from now on, if it speaks TLS; open connections stay.
+    /// Replaces the TLS certificate, if TLS is enabled. Open connections are unaffected.
     pub fn set_identity(&self, identity: &NodeIdentity) -> Result<(), UnusableIdentity> {
         self.tls.as_ref().map_or(Ok(()), |tls| tls.set_identity(identity))
     }
 
-    /// The same, for a task of its own; none without TLS.
+    /// Returns a handle through which another task can replace the certificate, if TLS is enabled.
     pub fn tls(&self) -> Option<ClientTls> {
         self.tls.clone()
     }
 
-    /// It will stop soon: clients are told that their connections close.
+    /// Announces the shutdown: from now on, each response closes its connection.
     pub fn begin_to_stop(&self) {
         self.server.begin_to_stop();
     }
 
-    /// Stops: nothing new is accepted, requests under way get `grace` to end.
+    /// Stops accepting connections, and gives in-flight requests `grace` to complete.
     pub async fn stop(self, grace: Duration) {
         self.server.stop(grace).await;
         self.tasks.iter().for_each(JoinHandle::abort);
     }
 }
 
-/// Serves the API.
+/// Binds the address and starts the gateway.
 pub async fn serve(setup: GatewaySetup) -> Result<GatewayServer, ServeError> {
     let GatewaySetup { address, handles, options, identity } = setup;
     let loopback = address.ip().is_loopback();
@@ -166,8 +162,8 @@ pub async fn serve(setup: GatewaySetup) -> Result<GatewayServer, ServeError> {
     Ok(GatewayServer { server, tls, tasks: [upkeep, leavers] })
 }
 
-/// Whether a node may serve on `address`: off loopback only where somebody has a token.
-/// `has_admin`: the cluster has an admin, or gets one when it is founded.
+/// Checks that clients could authenticate on `address`. `has_admin` is whether the cluster has an
+/// admin token, or will get one at bootstrap.
 pub fn check(address: SocketAddr, has_admin: bool) -> Result<(), ServeError> {
     match has_admin || address.ip().is_loopback() {
         true => Ok(()),
@@ -175,7 +171,7 @@ pub fn check(address: SocketAddr, has_admin: bool) -> Result<(), ServeError> {
     }
 }
 
-/// What protects an address: nothing on loopback unless it is asked for, else TLS.
+/// Returns the TLS configuration for `address`. TLS is optional only on loopback.
 fn protection(
     address: SocketAddr,
     options: &GatewayOptions,

@@ -1,4 +1,4 @@
-//! What the page and `faasm top` watch: trees of calls, jobs, and the usage of nodes.
+//! Monitoring routes for the web UI and `faasm top`: call trees, MPI jobs and node resource usage.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,12 +17,11 @@ use crate::errno::Errno;
 use crate::id::Name;
 use crate::wire::monitor::{SpanQuery, SpanSubject};
 
-/// Spans of an answer when the request does not say.
 const DEFAULT_SPANS: u32 = 1000;
-/// Most spans of an answer: about what one message between nodes holds.
+/// Roughly the number of spans that fit in one message between nodes.
 const MAX_SPANS: u32 = 5000;
 
-/// `GET /v1/calls/{id}/tree`: the tree that a call is in.
+/// `GET /v1/calls/{id}/tree`: returns the call tree that contains a call.
 pub async fn tree(
     State(gateway): State<Arc<GatewayState>>,
     principal: RequestPrincipal,
@@ -32,15 +31,15 @@ pub async fn tree(
     let view = spans(&gateway, &principal, SpanSubject::Tree(call), head.uri.query()).await?;
     if view.spans.is_empty() && view.silent.is_empty() {
         let detail = format!(
-            "no node has spans of a call {call}: it has not begun, newer ones took their place, or \
-             its nodes were restarted"
+            "no spans found for call {call}: it has not started, its spans were evicted by \
+             newer ones, or its nodes were restarted"
         );
         return Err(ApiError::new(Errno::NoEnt, detail));
     }
     state::json(StatusCode::OK, &view)
 }
 
-/// `GET /v1/jobs`: MPI jobs that live or have ended lately.
+/// `GET /v1/jobs`: lists running and recently completed MPI jobs.
 pub async fn jobs(
     State(gateway): State<Arc<GatewayState>>,
     principal: RequestPrincipal,
@@ -70,7 +69,7 @@ pub async fn usage(
     state::json(StatusCode::OK, &view)
 }
 
-/// The spans of a subject that the caller may see.
+/// Collects the spans of `subject` that the caller may see.
 async fn spans(
     gateway: &GatewayState,
     principal: &RequestPrincipal,
@@ -97,6 +96,6 @@ fn limit(parameters: Option<&str>) -> Result<u32, ApiError> {
     }
     match (1..=MAX_SPANS).contains(&most) {
         true => Ok(most),
-        false => Err(query::bad("limit", format!("1 to {MAX_SPANS} are allowed"))),
+        false => Err(query::bad("limit", format!("must be between 1 and {MAX_SPANS}"))),
     }
 }

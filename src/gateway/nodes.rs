@@ -1,4 +1,4 @@
-//! The cluster and this node: `/v1/nodes`, `/healthz`, `/readyz`, `/metrics`.
+//! Membership and node status: `/v1/nodes`, `/healthz`, `/readyz`, `/metrics`.
 
 use std::sync::Arc;
 
@@ -29,20 +29,21 @@ pub fn members(gateway: &GatewayState) -> NodesView {
     NodesView::new(me, &members, &peers, &raft)
 }
 
-/// `GET /healthz`: the process serves.
+/// `GET /healthz`: the liveness probe.
 pub async fn health(State(gateway): State<Arc<GatewayState>>) -> HandlerResult {
     state::json(StatusCode::OK, &ready_view(&gateway))
 }
 
-/// `GET /readyz`: the node's own session is alive and it does not stop, so it takes calls, and it has the
-/// records that it keeps, so that another node may stop; else 503.
+/// `GET /readyz`: the readiness probe. Responds with 503 unless the node accepts calls (its session
+/// is live and it is not shutting down) and its replicas have caught up, so that another node can
+/// safely be stopped.
 pub async fn ready(State(gateway): State<Arc<GatewayState>>) -> HandlerResult {
     let view = ready_view(&gateway);
     let status = if view.ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     state::json(status, &view)
 }
 
-/// `GET /metrics`, in the text format of Prometheus.
+/// `GET /metrics`, in the Prometheus text format.
 pub async fn metrics(State(gateway): State<Arc<GatewayState>>) -> HandlerResult {
     let kind = "text/plain; version=0.0.4; charset=utf-8";
     Ok(([(CONTENT_TYPE, kind)], gateway.recorder.render()).into_response())

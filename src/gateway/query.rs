@@ -1,10 +1,10 @@
-//! Query strings, as the gateway reads them.
+//! Query string parsing.
 
 use percent_encoding::percent_decode_str;
 
 use super::error::ApiError;
 
-/// Most parameters of one request: each argument of a function is one.
+/// Each function argument counts as one parameter.
 pub const MAX_PARAMETERS: usize = 1024;
 
 /// The parameters of a query string, in order, percent-decoded. `?async` has an empty value.
@@ -12,7 +12,7 @@ pub fn parse(query: Option<&str>) -> Result<Vec<(String, String)>, ApiError> {
     let mut parameters = Vec::new();
     for part in query.unwrap_or_default().split('&').filter(|part| !part.is_empty()) {
         if parameters.len() == MAX_PARAMETERS {
-            let detail = format!("more than {MAX_PARAMETERS} query parameters");
+            let detail = format!("the request has more than {MAX_PARAMETERS} query parameters");
             return Err(ApiError::invalid(detail));
         }
         let (name, value) = part.split_once('=').unwrap_or((part, ""));
@@ -21,23 +21,23 @@ pub fn parse(query: Option<&str>) -> Result<Vec<(String, String)>, ApiError> {
     Ok(parameters)
 }
 
-/// The error for a parameter that the path does not have.
+/// The error for a parameter that the route does not accept.
 pub fn unknown(name: &str, allowed: &str) -> ApiError {
     let name: String = name.chars().take(40).collect();
-    ApiError::invalid(format!("there is no query parameter `{name}` here: use {allowed}"))
+    ApiError::invalid(format!("unknown query parameter `{name}`; allowed parameters: {allowed}"))
 }
 
-/// The error for a parameter whose value is not allowed.
+/// The error for an invalid parameter value.
 pub fn bad(name: &str, why: impl std::fmt::Display) -> ApiError {
     ApiError::invalid(format!("query parameter {name}: {why}"))
 }
 
-/// Whether a switch is on: `?async`, `?async=true`, `?async=1`.
+/// Parses a boolean parameter, such as `?async`, `?async=true` or `?async=1`.
 pub fn switch(name: &str, value: &str) -> Result<bool, ApiError> {
     match value.trim().to_ascii_lowercase().as_str() {
         "" | "1" | "true" | "yes" | "on" => Ok(true),
         "0" | "false" | "no" | "off" => Ok(false),
-        _ => Err(bad(name, "use true or false")),
+        _ => Err(bad(name, "expected true or false")),
     }
 }
 
@@ -45,10 +45,12 @@ fn decode(text: &str) -> Result<String, ApiError> {
     // `percent_decode_str` would leave a malformed escape in the text instead of rejecting it.
     let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     if !text.split('%').skip(1).all(is_escape) {
-        return Err(ApiError::invalid("a % in the query is not followed by two digits"));
+        return Err(ApiError::invalid(
+            "invalid query string: % must be followed by two hexadecimal digits",
+        ));
     }
     let bytes = percent_decode_str(&text.replace('+', " ")).collect();
-    String::from_utf8(bytes).map_err(|_| ApiError::invalid("the query is not UTF-8"))
+    String::from_utf8(bytes).map_err(|_| ApiError::invalid("the query string is not valid UTF-8"))
 }
 
 #[cfg(test)]

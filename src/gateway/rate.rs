@@ -1,36 +1,36 @@
-//! Rates: how many requests a user may send a second, and when refused clients should try again.
+//! Rate limiting, and the `Retry-After` times of rejected clients.
 
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// Refusals a second for a user, and for clients beyond the limit of connections. The more clients
-/// are refused, the later they are told to try again, so that together they cost the node little
-/// time.
+/// The rate at which retries are scheduled, for each user and for clients over the connection
+/// limit. The more clients are rejected, the longer they are told to wait, which bounds the load
+/// that their retries cause.
 const REFUSALS: u32 = 250;
-/// Longest time that a refused client is told to wait.
 const LONGEST_RETRY: Duration = Duration::from_secs(30);
 
-/// The refused clients that will try again.
+/// Spreads the retries of rejected clients over time.
 #[derive(Debug, Default)]
 pub struct RefusalQueue(Mutex<RequestRate>);
 
 impl RefusalQueue {
-    /// Counts a refused client. Returns the time after which it should try again.
+    /// Records a rejection, and returns how long the client should wait before it retries.
     pub fn next(&self, now: Instant) -> Duration {
         self.0.lock().queue(REFUSALS, now)
     }
 }
 
-/// A rate with a burst of one second. Pure; time is passed in.
+/// A rate limiter (generic cell rate algorithm) that allows a burst of one second's permits. The
+/// caller supplies the time.
 #[derive(Debug, Default)]
 pub struct RequestRate {
-    /// When the permits that were taken are earned.
+    /// The theoretical arrival time: when the permits taken so far will have been replenished.
     earned: Option<Instant>,
 }
 
 impl RequestRate {
-    /// Takes one of `rate` permits a second, or returns the time until there is one.
+    /// Acquires one of `rate` permits per second, or returns the time until one is available.
     pub fn take(&mut self, rate: u32, now: Instant) -> Result<(), Duration> {
         let wait = self.over(rate, now);
         if !wait.is_zero() {
@@ -40,7 +40,8 @@ impl RequestRate {
         Ok(())
     }
 
-    /// Takes one in any case, and returns how long to wait for it.
+    /// Returns the time until the next permit, and reserves it unless the wait has reached the
+    /// maximum.
     fn queue(&mut self, rate: u32, now: Instant) -> Duration {
         let wait = self.over(rate, now);
         if wait < LONGEST_RETRY {

@@ -1,4 +1,4 @@
-//! Reads an invocation from its query and headers.
+//! Parses the query strings and headers of invocations and of requests about calls.
 
 use std::time::Duration;
 
@@ -19,37 +19,32 @@ use crate::records::InvokeRequest;
 use crate::telemetry::parse_traceparent;
 use crate::wire::records::{MAX_ROWS, RowPhase};
 
-/// Longest `Idempotency-Key`, in bytes.
 const MAX_KEY: usize = 256;
-/// Longest time a request may wait for a call's end; a client that wants more asks again.
+/// Maximum duration of a long poll for a call's completion.
 pub const MAX_WAIT: Duration = Duration::from_secs(300);
-/// Calls listed when the request does not say.
 const DEFAULT_LIST: usize = 1000;
-/// Most calls listed at once.
 const MAX_LIST: usize = 10_000;
 
-/// How much later a call may begin, in milliseconds: a year.
+/// How far ahead a call may be scheduled: one year.
 const LATEST: u64 = 366 * 24 * 3_600_000;
 
 const ALLOWED: &str = "async, at, in, timeout, arg, env, policy, node, mpi, map_by, hosts, tag_output, stdin, stream, fail";
 
-/// An invocation, but for its input.
+/// A parsed invocation, without its input.
 #[derive(Debug)]
 pub struct InvocationRequest {
-    /// The call to make.
     pub invoke: InvokeRequest,
-    /// Whether to answer before it ends.
+    /// Whether to respond without waiting for completion (`?async`).
     pub detached: bool,
-    /// Whether the answer is what it writes, as it does.
+    /// Whether the response streams what the call writes.
     pub stream: bool,
-    /// Whether a result other than 0 is answered with 502.
+    /// Whether a non-zero return value results in 502.
     pub fail_status: bool,
-    /// When it is due, in milliseconds since 1970, if it is not to begin at once.
+    /// When a delayed call is due, in Unix milliseconds.
     pub due_ms: Option<u64>,
 }
 
 impl InvocationRequest {
-    /// Reads an invocation of `key`.
     pub fn parse(
         key: FunctionKey,
         query: Option<&str>,
@@ -89,21 +84,23 @@ impl InvocationRequest {
         }
         invoke.job = job.spec(&invoke)?;
         if stream && (detached || invoke.idempotency.is_some()) {
-            let why = "not with async, nor with an Idempotency-Key: follow the call's log instead";
+            let why = "cannot be combined with async or an Idempotency-Key; follow the call's log \
+                 instead";
             return Err(query::bad("stream", why));
         }
         if due_ms.is_some() && (stream || invoke.job.is_some()) {
-            return Err(query::bad("at", "not with stream, nor of an MPI job"));
+            return Err(query::bad("at", "cannot be combined with stream or mpi"));
         }
         if fail_status && (detached || stream || due_ms.is_some()) {
-            let why = "not with async, at, in or stream: their status is sent before the call ends";
+            let why = "cannot be combined with async, at, in or stream, which send the status before \
+                 the call completes";
             return Err(query::bad("fail", why));
         }
         Ok(Self { invoke, detached, stream, fail_status, due_ms })
     }
 }
 
-/// How long `GET /v1/calls/{id}` waits for the call's end; zero when it does not say.
+/// Parses `?wait` of `GET /v1/calls/{id}`; zero if it is absent.
 pub fn wait(query: Option<&str>) -> Result<Duration, ApiError> {
     let mut wait = Duration::ZERO;
     for (name, value) in query::parse(query)? {
@@ -113,18 +110,19 @@ pub fn wait(query: Option<&str>) -> Result<Duration, ApiError> {
         }
     }
     if wait > MAX_WAIT {
-        let why = format!("at most {}s are allowed; ask again for more", MAX_WAIT.as_secs());
+        let why =
+            format!("must be at most {}s; repeat the request to wait longer", MAX_WAIT.as_secs());
         return Err(query::bad("wait", why));
     }
     Ok(wait)
 }
 
-/// From which byte of a job's stdin on a body is, and whether it is the last.
+/// Parses the offset of a chunk of a job's stdin, and whether it is the last chunk.
 pub fn stdin(query: Option<&str>) -> Result<(u64, bool), ApiError> {
     let (mut at, mut last) = (0, false);
     for (name, value) in query::parse(query)? {
         match name.as_str() {
-            "at" => at = value.parse().map_err(|_| query::bad("at", "give a number of bytes"))?,
+            "at" => at = value.parse().map_err(|_| query::bad("at", "expected a byte offset"))?,
             "end" => last = query::switch(&name, &value)?,
             _ => return Err(query::unknown(&name, "at, end")),
         }
@@ -132,31 +130,29 @@ pub fn stdin(query: Option<&str>) -> Result<(u64, bool), ApiError> {
     Ok((at, last))
 }
 
-/// What `GET /v1/calls` lists.
+/// The query of `GET /v1/calls`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct CallsFilter {
-    /// How many calls at most.
     pub most: usize,
-    /// Whose; all that the caller may see when it does not say.
+    /// `None` selects all users whose calls the caller may see.
     pub user: Option<Name>,
-    /// Calls that ended too; `None` for those that live.
+    /// Set if completed calls are included; `None` lists only queued and running calls.
     pub recorded: Option<RecordedFilter>,
-    /// Where a listing of queued and running calls continues.
+    /// The pagination cursor for queued and running calls.
     pub live_after: Option<(u64, CallId)>,
 }
 
-/// Which calls are listed of those that live or have ended.
+/// Filters a listing that includes completed calls.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct RecordedFilter {
-    /// Of this function; of all when empty.
+    /// Empty matches every function.
     pub function: String,
-    /// In these phases; in any when empty.
+    /// Empty matches every phase.
     pub phases: Vec<RowPhase>,
-    /// Older than this one.
+    /// The pagination cursor: only older calls are listed.
     pub after: Option<(u64, CallId)>,
 }
 
-/// Which calls `GET /v1/calls` lists.
 pub fn listed(query: Option<&str>) -> Result<CallsFilter, ApiError> {
     let mut listed =
         CallsFilter { most: DEFAULT_LIST, user: None, recorded: None, live_after: None };
@@ -184,26 +180,24 @@ pub fn listed(query: Option<&str>) -> Result<CallsFilter, ApiError> {
         }
     }
     if !(1..=MAX_LIST).contains(&listed.most) {
-        return Err(query::bad("limit", format!("1 to {MAX_LIST} are allowed")));
+        return Err(query::bad("limit", format!("must be between 1 and {MAX_LIST}")));
     }
     if listed.live_after.is_some() && listed.recorded.is_some() {
-        return Err(query::bad("after", "it belongs to a listing without phase and function"));
+        return Err(query::bad("after", "this cursor cannot be combined with phase or function"));
     }
     Ok(listed)
 }
 
-/// What `GET /v1/schedules` lists.
+/// The query of `GET /v1/schedules`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct SchedulesFilter {
-    /// How many schedules at most.
     pub most: u32,
-    /// Whose; all that the caller may see when it does not say.
+    /// `None` selects all users whose schedules the caller may see.
     pub user: Option<Name>,
-    /// Where the listing continues.
+    /// The pagination cursor.
     pub after: Option<(u64, CallId)>,
 }
 
-/// Which schedules `GET /v1/schedules` lists.
 pub fn schedules(query: Option<&str>) -> Result<SchedulesFilter, ApiError> {
     let mut listed = SchedulesFilter { most: MAX_ROWS, user: None, after: None };
     for (name, value) in query::parse(query)? {
@@ -215,7 +209,7 @@ pub fn schedules(query: Option<&str>) -> Result<SchedulesFilter, ApiError> {
         }
     }
     if !(1..=MAX_ROWS).contains(&listed.most) {
-        return Err(query::bad("limit", format!("1 to {MAX_ROWS} are allowed")));
+        return Err(query::bad("limit", format!("must be between 1 and {MAX_ROWS}")));
     }
     Ok(listed)
 }
@@ -227,26 +221,26 @@ fn phases(value: &str) -> Result<Vec<RowPhase>, ApiError> {
         "running" => Ok(vec![RowPhase::Running]),
         "done" => Ok(vec![RowPhase::Ended, RowPhase::Failed]),
         "failed" => Ok(vec![RowPhase::Failed]),
-        _ => Err(query::bad("phase", "use queued, running, done, failed or all")),
+        _ => Err(query::bad("phase", "expected queued, running, done, failed or all")),
     };
     let phases: Result<Vec<_>, _> = value.split(',').map(phase).collect();
     let phases = phases?;
     Ok(if phases.iter().any(Vec::is_empty) { Vec::new() } else { phases.concat() })
 }
 
-/// A position as the `next` of a page.
+/// Formats a pagination cursor, for the `next` field of a page.
 pub fn cursor_text((time_us, call): (u64, CallId)) -> String {
     format!("{time_us}-{call}")
 }
 
-/// A place in a list, as [`crate::api::calls::CallsView::next`] says it.
+/// Parses a pagination cursor, as returned in [`crate::api::calls::CallsView::next`].
 fn cursor(value: &str) -> Result<(u64, CallId), ApiError> {
     let parts = value.split_once('-');
     let parsed = parts.and_then(|(at, call)| Some((at.parse().ok()?, call.parse().ok()?)));
-    parsed.ok_or_else(|| query::bad("after", "use what an earlier answer says as `next`"))
+    parsed.ok_or_else(|| query::bad("after", "expected the `next` value of an earlier response"))
 }
 
-/// When a call that is not to begin at once is due: `at` as a time, `in` as a pause. In milliseconds since 1970.
+/// Parses `at` (a timestamp) or `in` (a delay) into Unix milliseconds.
 fn due(name: &str, value: &str) -> Result<u64, ApiError> {
     let now = now_us() / 1000;
     let due = match name {
@@ -257,16 +251,16 @@ fn due(name: &str, value: &str) -> Result<u64, ApiError> {
             .trim()
             .parse::<jiff::Timestamp>()
             .map(|at| u64::try_from(at.as_millisecond()).unwrap_or(0))
-            .map_err(|_| format!("`{value}` is no time: write it as 2030-01-31T18:00:00Z")),
+            .map_err(|_| format!("invalid time `{value}`; use the format 2030-01-31T18:00:00Z")),
     };
     let due = due.map_err(|why| query::bad(name, why))?;
     if due > now + LATEST {
-        return Err(query::bad(name, "at most a year from now is allowed"));
+        return Err(query::bad(name, "must be at most one year from now"));
     }
     Ok(due.max(1))
 }
 
-/// Whether the only parameter that is allowed, a switch, is on.
+/// Parses a query whose only allowed parameter is the boolean `flag`.
 pub fn flag(query: Option<&str>, flag: &str) -> Result<bool, ApiError> {
     let mut on = false;
     for (name, value) in query::parse(query)? {
@@ -278,7 +272,7 @@ pub fn flag(query: Option<&str>, flag: &str) -> Result<bool, ApiError> {
     Ok(on)
 }
 
-/// Whose functions `GET /v1/functions` lists; all when it does not say.
+/// Parses a query whose only allowed parameter is `user`.
 pub fn user(query: Option<&str>) -> Result<Option<Name>, ApiError> {
     let mut user = None;
     for (name, value) in query::parse(query)? {
@@ -290,7 +284,7 @@ pub fn user(query: Option<&str>) -> Result<Option<Name>, ApiError> {
     Ok(user)
 }
 
-/// Refuses parameters where there are none.
+/// Rejects any query parameter.
 pub fn nothing(query: Option<&str>) -> Result<(), ApiError> {
     match query::parse(query)?.first() {
         None => Ok(()),
@@ -302,26 +296,26 @@ fn timeout(value: &str) -> Result<Duration, ApiError> {
     let timeout = parse_duration(value).map_err(|why| query::bad("timeout", why))?;
     if timeout.is_zero() || timeout > MAX_DEADLINE {
         let most = MAX_DEADLINE.as_secs() / 3600;
-        return Err(query::bad("timeout", format!("1ms to {most}h are allowed")));
+        return Err(query::bad("timeout", format!("must be between 1ms and {most}h")));
     }
     Ok(timeout)
 }
 
-/// C strings end at the first NUL, so `main` could not get an argument with one.
+/// Rejects NUL, because `main` receives its arguments as C strings.
 fn argument(value: String) -> Result<String, ApiError> {
     match value.contains('\0') {
-        true => Err(query::bad("arg", "an argument cannot contain a NUL")),
+        true => Err(query::bad("arg", "an argument must not contain a NUL byte")),
         false => Ok(value),
     }
 }
 
-/// Variables travel with the arguments.
+/// Encodes an environment variable as a prefixed entry of the argument list.
 fn variable(value: String) -> Result<String, ApiError> {
     match value.split_once('=') {
         Some((name, _)) if !name.is_empty() && !value.contains('\0') => {
             Ok(format!("{VARIABLE}{value}"))
         }
-        _ => Err(query::bad("env", "write NAME=VALUE, without a NUL")),
+        _ => Err(query::bad("env", "expected NAME=VALUE without NUL bytes")),
     }
 }
 
@@ -330,7 +324,7 @@ fn idempotency(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
     match value.to_str() {
         Ok(key) if (1..=MAX_KEY).contains(&key.len()) => Ok(Some(key.to_owned())),
         _ => Err(ApiError::invalid(format!(
-            "header Idempotency-Key: 1 to {MAX_KEY} visible ASCII characters are allowed"
+            "the Idempotency-Key header must have 1 to {MAX_KEY} visible ASCII characters"
         ))),
     }
 }

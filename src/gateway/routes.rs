@@ -1,4 +1,4 @@
-//! Paths, methods, and who may use them.
+//! The route table: paths, methods and access levels.
 
 use std::sync::{Arc, LazyLock};
 
@@ -18,7 +18,7 @@ use super::{
 };
 use crate::errno::Errno;
 
-/// A method of a path.
+/// One method of one path.
 pub struct RouteRow<S> {
     path: &'static str,
     method: &'static str,
@@ -26,7 +26,7 @@ pub struct RouteRow<S> {
     handler: MethodRouter<S>,
 }
 
-/// All that a node answers. A route cannot be made without saying who may use it.
+/// Every route of a node. Each must declare its access level.
 fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
     use RouteAccess::{Admin, Open, User};
     vec![
@@ -98,7 +98,7 @@ fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
     ]
 }
 
-/// `GET /v1/openapi.json`: the table above, for tools.
+/// `GET /v1/openapi.json`: the OpenAPI document for the route table.
 async fn description() -> HandlerResult {
     static DOCUMENT: LazyLock<serde_json::Value> = LazyLock::new(|| {
         openapi::document(table().iter().map(|row| (row.method, row.path, row.access)))
@@ -125,14 +125,13 @@ where
     RouteRow { path, method, access, handler: on(filter, handler) }
 }
 
-/// All routes over a node.
 pub fn router(gateway: Arc<GatewayState>) -> Router {
     let directory = gateway.directory.clone();
     build(table(), directory).with_state(gateway)
 }
 
-/// Routes, each behind the guard for its access. Paths that are not in the table need a user too,
-/// so that nobody else learns which exist.
+/// Builds a router that enforces each route's access level. Unknown paths also require a user, so
+/// that unauthenticated clients get 401 instead of 404.
 pub(super) fn build<S: Clone + Send + Sync + 'static>(
     rows: Vec<RouteRow<S>>,
     directory: Arc<UserDirectory>,
@@ -158,14 +157,14 @@ pub(super) fn build<S: Clone + Send + Sync + 'static>(
     router.fallback_service(lost.layer(users))
 }
 
-/// A method as in `Allow`: where there is GET, there is HEAD.
+/// Formats a method for the `Allow` header. GET implies HEAD.
 fn allowed(method: &str) -> &str {
     if method == "GET" { "GET, HEAD" } else { method }
 }
 
 async fn not_found(uri: Uri) -> Response {
     let path: String = uri.path().chars().take(80).collect();
-    let detail = format!("there is no path {path}; functions are at /v1/functions/USER/NAME");
+    let detail = format!("path {path} not found; functions are at /v1/functions/USER/NAME");
     ApiError::new(Errno::NoEnt, detail).into_response()
 }
 
@@ -232,8 +231,8 @@ mod tests {
             let rows = table().into_iter().filter(|row| row.access == access);
             rows.map(|row| format!("{} {}", row.method, row.path)).collect()
         };
-        // Who joins shows a join token; the authority's certificate is not a secret; the page and
-        // the description are the same for all clusters.
+        // A joining node presents a join token, the CA certificate is public, and the web UI and
+        // the OpenAPI document are the same for all clusters.
         let open = [
             "POST /v1/nodes/join",
             "GET /v1/certs/ca",

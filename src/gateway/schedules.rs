@@ -16,10 +16,10 @@ use crate::errno::Errno;
 use crate::id::{FunctionKey, Name};
 use crate::records::schedules::{self, ScheduleRule, ScheduleSummary};
 
-/// Due times in the response to a `PUT`: enough to notice a rule that was misunderstood.
+/// The number of due times in the response to a `PUT`: enough to notice a mistaken rule.
 const UPCOMING: usize = 3;
 
-/// `GET /v1/schedules`: a page of the caller's own, or all for an admin.
+/// `GET /v1/schedules`: lists a page of the caller's schedules, or of all schedules for an admin.
 pub async fn list(
     State(gateway): State<Arc<GatewayState>>,
     principal: RequestPrincipal,
@@ -34,8 +34,8 @@ pub async fn list(
     state::json(StatusCode::OK, &SchedulesView { schedules, next })
 }
 
-/// `PUT /v1/schedules/{user}/{name}`: calls a function at each time that `cron` names; the rest of the query is that of
-/// an invocation, and the body is the input.
+/// `PUT /v1/schedules/{user}/{name}`: schedules calls of a function by a `cron` rule. The other
+/// query parameters are those of an invocation, and the body is the input.
 pub async fn put(
     State(gateway): State<Arc<GatewayState>>,
     principal: RequestPrincipal,
@@ -52,7 +52,7 @@ pub async fn put(
             _ => {}
         }
     }
-    let missing = |name| query::bad(name, "it is missing");
+    let missing = |name| query::bad(name, "a value is required");
     let cron = cron.ok_or_else(|| missing("cron"))?;
     let function = function.ok_or_else(|| missing("function"))?;
     let own = ["cron", "zone", "function"];
@@ -68,7 +68,7 @@ pub async fn put(
         || parsed.invoke.job.is_some()
     {
         let why =
-            "a schedule takes timeout, arg, env, policy and node beside cron, zone and function";
+            "a schedule accepts only cron, zone, function, timeout, arg, env, policy and node";
         return Err(ApiError::invalid(why));
     }
     let mut invoke = parsed.invoke;
@@ -80,7 +80,7 @@ pub async fn put(
     let next_ms =
         schedules::add(&gateway.handles.invoker, &schedule.name, rule.clone(), invoke).await?;
     let (user, name) = (schedule.user.to_string(), schedule.name.to_string());
-    // The rule was evaluated above, so the search ends only with its last time.
+    // The rule was already evaluated successfully, so this stops only if it has no later time.
     let times = std::iter::successors(Some(next_ms), |at| rule.next(*at).ok().flatten());
     let upcoming_ms = times.take(UPCOMING).collect();
     let added = view(&ScheduleSummary { user, name, function, rule, next_ms });
@@ -95,7 +95,8 @@ pub async fn delete(
 ) -> HandlerResult {
     request::nothing(query.as_deref())?;
     if !schedules::remove(&gateway.handles.records, &schedule.user, &schedule.name).await? {
-        let detail = format!("there is no schedule {schedule}; `faasm schedule ls` lists them");
+        let detail =
+            format!("schedule {schedule} not found; list schedules with `faasm schedule ls`");
         return Err(ApiError::new(Errno::NoEnt, detail));
     }
     state::json(StatusCode::OK, &DeletedView { deleted: schedule.to_string() })

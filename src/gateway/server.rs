@@ -1,4 +1,4 @@
-//! Accepts a bounded number of connections, serves them, and stops.
+//! The HTTP server: connection limits, timeouts and graceful shutdown.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -35,14 +35,13 @@ use super::tls::{ClientStream, ClientTls, ConnectionStart};
 use super::user_limits::ConnectionUser;
 use crate::errno::Errno;
 
-/// How long connections may wait.
 #[derive(Debug, Clone, Copy)]
 pub struct ConnectionTimeouts {
-    /// For a whole head, and for the next request on an idle connection.
+    /// For a complete request head, and for the next request on an idle connection.
     pub head: Duration,
-    /// For a client to take any of a response.
+    /// For a write to make progress.
     pub write: Duration,
-    /// For a client to read the last response and close, after this side is done.
+    /// For the client to read the last response and close, after the server has half-closed.
     pub linger: Duration,
 }
 
@@ -56,23 +55,22 @@ impl Default for ConnectionTimeouts {
     }
 }
 
-/// Most headers of one request.
 const MAX_HEADER_COUNT: usize = 100;
-/// Most connections that get an answer that there are too many; further ones are just closed.
+/// Maximum connections that are being sent a rejection. Further ones are closed without a response.
 const MAX_REFUSING: usize = 512;
-/// How long a connection without a request yet stays open when the server stops: its first request
-/// is probably on its way.
+/// How long a connection stays open at shutdown if it has had no request yet, because its first one
+/// is probably in transit.
 const FIRST_REQUEST: Duration = Duration::from_secs(1);
-/// The same for a connection that is idle between requests. A client with many requests learns from
-/// an answer that the connection closes, and so sends none into a closed one.
+/// How long an idle connection stays open at shutdown. A busy client sends its next request within
+/// this time, and learns from the response that the connection is closing.
 const IDLE: Duration = Duration::from_millis(100);
-/// When the server stops, a client gets no longer than this to close its end.
+/// How long a client has to close its end at shutdown.
 const LAST_LINGER: Duration = Duration::from_millis(500);
-/// How long connections may take to complete that were begun before new ones were kept out.
+/// How long handshakes in progress have to complete after new connections are blocked.
 const HALF_OPEN: Duration = Duration::from_millis(100);
-/// How long the error answers to unfinished requests may take at the end.
+/// How long sending the error responses to aborted requests may take.
 const LAST_ANSWERS: Duration = Duration::from_secs(1);
-/// Pause after a failed accept, which nearly always means that there are no file descriptors left.
+/// Backoff after a failed accept, which nearly always means that file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Accepts and serves connections until it is stopped.
@@ -82,21 +80,20 @@ pub struct HttpServer {
     task: JoinHandle<()>,
 }
 
-/// The phases of a server.
+/// The stages of a graceful shutdown, in order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum ServerPhase {
-    /// It serves.
     Serving,
-    /// It serves, and each answer is the last on its connection.
+    /// Still serving, but each response closes its connection.
     Leaving,
-    /// It takes no new connections, and ends those that wait for requests.
+    /// New connections are blocked, and idle ones are closed.
     Closing,
-    /// Requests still under way are dropped, and answered with an error.
+    /// Requests still in flight are dropped and get an error response.
     Over,
 }
 
 impl HttpServer {
-    /// Begins to accept on `listener`, within `bounds`; with TLS if there is one.
+    /// Starts accepting connections on `listener`.
     pub fn start(
         listener: TcpListener,
         front: Arc<AdmittedRoutes>,
@@ -115,19 +112,17 @@ impl HttpServer {
         Ok(Self { local, phase, task })
     }
 
-    /// Where it listens.
     pub fn local_addr(&self) -> SocketAddr {
         self.local
     }
 
-    /// It will stop soon: requests are answered as before, and each answer tells its client that
-    /// the connection closes.
+    /// Announces the shutdown: requests are still served, but each response closes its connection.
     pub fn begin_to_stop(&self) {
         self.phase.send_replace(ServerPhase::Leaving);
     }
 
-    /// Stops: nothing new is accepted, and idle connections close. Requests under way get `grace`
-    /// to end; then they are dropped, and answered with an error.
+    /// Stops accepting connections and closes idle ones. Requests in flight have `grace` to
+    /// complete; then they are dropped and get an error response.
     pub async fn stop(mut self, grace: Duration) {
         self.phase.send_replace(ServerPhase::Closing);
         if tokio::time::timeout(grace, &mut self.task).await.is_ok() {
@@ -136,23 +131,21 @@ impl HttpServer {
         self.phase.send_replace(ServerPhase::Over);
         if tokio::time::timeout(LAST_ANSWERS, &mut self.task).await.is_err() {
             self.task.abort();
-            // Its connections are dropped with it: wait until they are.
+            // Wait until the task, and with it every connection, has been dropped.
             let _aborted = (&mut self.task).await;
         }
     }
 }
 
-/// How many connections are open at once.
+/// Limits on open connections.
 #[derive(Debug, Clone, Copy)]
 pub struct ConnectionLimits {
-    /// All.
     pub all: usize,
-    /// Of one address.
     pub address: usize,
 }
 
-/// One in so many connections may linger after its end. Others are closed at once, so that clients
-/// that do not close take no room.
+/// At most one in this many connections may wait for its client to close. The others are closed
+/// immediately, so that clients that never close cannot use up the connection limit.
 const LINGERING: usize = 16;
 
 struct ConnectionAcceptor {
@@ -164,14 +157,14 @@ struct ConnectionAcceptor {
     threads: HttpThreads,
 }
 
-/// The connections that are served, and those that are refused with a reason.
+/// The tasks that serve connections, and those that send rejections.
 #[derive(Default)]
 struct OpenConnections {
     serving: JoinSet<()>,
     refusing: JoinSet<()>,
 }
 
-/// What connections share.
+/// State shared by all connections.
 #[derive(Clone)]
 struct ServerShared {
     front: Arc<AdmittedRoutes>,
@@ -180,12 +173,12 @@ struct ServerShared {
     phases: watch::Receiver<ServerPhase>,
 }
 
-/// Open connections by the address they come from.
+/// The number of open connections per client address.
 #[derive(Debug, Clone, Default)]
 struct AddressCounts(Arc<Mutex<HashMap<IpAddr, usize>>>);
 
 impl AddressCounts {
-    /// Counts one more connection from an address, which may have `most`.
+    /// Acquires a permit, unless `address` is at its connection limit.
     fn enter(&self, address: IpAddr, most: usize) -> Option<AddressPlace> {
         let mut open = self.0.lock();
         let count = open.entry(address).or_default();
@@ -197,7 +190,7 @@ impl AddressCounts {
     }
 }
 
-/// One connection of an address; dropping it counts one less.
+/// Counts a connection against its client address until it is dropped.
 struct AddressPlace {
     addresses: AddressCounts,
     address: IpAddr,
@@ -206,6 +199,7 @@ struct AddressPlace {
 impl Drop for AddressPlace {
     fn drop(&mut self) {
         let mut open = self.addresses.0.lock();
+        debug_assert!(open.contains_key(&self.address), "a permit's address must be counted");
         let left = open.get(&self.address).map_or(0, |count| count - 1);
         match left {
             0 => drop(open.remove(&self.address)),
@@ -226,10 +220,10 @@ impl ConnectionAcceptor {
                 accepted = listener.accept() => self.take(accepted, &mut open).await,
             }
         }
-        // Closing the listener would reset connections that are complete for their clients. So it
-        // first gets no new ones, and then all that it holds are accepted.
+        // Closing the listener would reset the connections in its accept queue. So block new
+        // connections first, and then empty the queue.
         if let Err(error) = listening::keep_out_new(&listener) {
-            tracing::debug!(%error, "connections that are made now may be reset");
+            tracing::debug!(%error, "failed to block new connections; some may be reset at shutdown");
         }
         let until = Instant::now() + HALF_OPEN;
         while let Ok(accepted) = tokio::time::timeout_at(until, listener.accept()).await {
@@ -242,7 +236,7 @@ impl ConnectionAcceptor {
         while open.refusing.join_next().await.is_some() {}
     }
 
-    /// Serves a connection, or says why not.
+    /// Serves an accepted connection, or rejects it if a limit is reached.
     async fn take(
         &self,
         accepted: io::Result<(TcpStream, SocketAddr)>,
@@ -251,7 +245,7 @@ impl ConnectionAcceptor {
         let (stream, peer) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(%error, "an HTTP connection could not be accepted");
+                tracing::warn!(%error, "failed to accept an HTTP connection");
                 return tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         };
@@ -260,13 +254,12 @@ impl ConnectionAcceptor {
                 let serve = |stream| self.connection(stream, from);
                 match self.threads.serve(stream, &mut open.serving, serve) {
                     Ok(()) => self.shared.front.metrics.connections.increment(1.0),
-                    Err(error) => tracing::warn!(%error, "an HTTP connection could not be served"),
+                    Err(error) => tracing::warn!(%error, "failed to serve an HTTP connection"),
                 }
             }
             Err(full) => {
                 self.shared.front.metrics.refused.increment(1);
-                // The reason is sent unencrypted. On an address with TLS the connection is just
-                // closed.
+                // The rejection is sent in plain text, so a TLS connection is closed without one.
                 if open.refusing.len() < MAX_REFUSING && self.tls.is_none() {
                     let shared = self.shared.clone();
                     let answer = async move {
@@ -278,21 +271,20 @@ impl ConnectionAcceptor {
         }
     }
 
-    /// Room for a connection of this address, of which `open` are open.
+    /// Checks the connection limits for a new connection from `address`, with `open` already open.
     fn place(&self, address: IpAddr, open: usize) -> Result<AddressPlace, ApiError> {
         let most = self.bounds.all;
         if open >= most {
-            return Err(self.too_many(&format!("{most} connections")));
+            return Err(self.too_many(&format!("connections ({most})")));
         }
         let most = self.bounds.address;
         let from = self.addresses.enter(address, most);
-        from.ok_or_else(|| self.too_many(&format!("{most} connections of {address}")))
+        from.ok_or_else(|| self.too_many(&format!("connections from {address} ({most})")))
     }
 
     fn too_many(&self, open: &str) -> ApiError {
-        let detail = format!(
-            "{open} are open here, the most that this node takes; try again or ask another"
-        );
+        let detail =
+            format!("this node has reached its limit on {open}; retry, or use another node");
         let wait = self.refusals.next(Instant::now().into_std());
         ApiError::new(Errno::Full, detail).retry_after(wait)
     }
@@ -305,7 +297,8 @@ impl ConnectionAcceptor {
         let (shared, tls) = (self.shared.clone(), self.tls.clone());
         async move {
             let _from = from;
-            // Without it, a small response would wait for the acknowledgement of the last.
+            // Otherwise Nagle's algorithm delays a small response until the previous one is
+            // acknowledged.
             if stream.set_nodelay(true).is_err() {
                 return;
             }
@@ -324,12 +317,11 @@ impl ConnectionAcceptor {
 }
 
 impl ServerShared {
-    /// A connection is gone.
     fn left(&self) {
         self.front.metrics.connections.decrement(1.0);
     }
 
-    /// Serves one connection to its end.
+    /// Serves a connection until it closes.
     async fn serve(mut self, stream: ClientStream) {
         let known = Arc::new(ConnectionUser::default());
         let asked = Arc::new(AtomicBool::new(false));
@@ -364,11 +356,11 @@ impl ServerShared {
             std::pin::Pin::new(&mut connection).graceful_shutdown();
         };
         let parts = connection.into_parts();
-        // The connection does not count for its user any more.
+        // Releases the user's connection permit.
         drop(parts.service);
         let stream = parts.io.into_inner().into_inner();
         match ended {
-            // The client began a request and did not finish its head.
+            // The client timed out in the middle of a request head.
             Err(error) if error.is_timeout() && !parts.read_buf.is_empty() => {
                 self.answer_and_close(stream, slow_head(self.patience.head)).await;
             }
@@ -376,12 +368,11 @@ impl ServerShared {
         }
     }
 
-    /// Answers a request; as the last one of its connection if the server stops, or if much of its
-    /// body was not read.
+    /// Handles a request. The response closes the connection if the server is shutting down, or if
+    /// the unread part of the body cannot be drained.
     async fn answer(mut self, known: &ConnectionUser, request: Request<Incoming>) -> Response {
         let is_read = request.method().is_safe();
-        // A client that waits for permission to send the body does not get it just to have the body
-        // dropped.
+        // Do not send `100 Continue` only to discard the body.
         let waits = request.headers().contains_key(EXPECT);
         let (head, body) = request.into_parts();
         let (body, unread) = UnreadBody::of(body);
@@ -398,7 +389,7 @@ impl ServerShared {
         response
     }
 
-    /// Writes an error outside of hyper, and closes.
+    /// Writes an error response directly, bypassing hyper, and closes the connection.
     async fn answer_and_close(&self, mut stream: ClientStream, error: ApiError) {
         let body = error.body();
         let retry = error.retry_seconds().map(|seconds| format!("retry-after: {seconds}\r\n"));
@@ -415,8 +406,8 @@ impl ServerShared {
         }
     }
 
-    /// Closes so that the client can still read the last response: bytes of it that nobody reads
-    /// (the body of a refused upload) would make the kernel reset the connection.
+    /// Half-closes the connection and drains its input. Closing with unread input, such as the body
+    /// of a rejected upload, would reset the connection before the client has read the response.
     async fn close(&self, mut stream: ClientStream) {
         let drain = async {
             stream.shutdown().await?;
@@ -425,7 +416,7 @@ impl ServerShared {
             while stream.read(&mut buffer).await? > 0 {}
             io::Result::Ok(())
         };
-        // However this ends, the connection is closed.
+        // The connection is closed whatever the outcome.
         let mut phases = self.phases.clone();
         tokio::select! {
             _closed = tokio::time::timeout(self.patience.linger, drain) => {}
@@ -434,40 +425,40 @@ impl ServerShared {
     }
 }
 
-/// Waits for a phase, or until the server is gone.
+/// Waits until the server has reached a phase or has been dropped.
 async fn reached(phases: &mut watch::Receiver<ServerPhase>, wanted: ServerPhase) {
     let _reached = phases.wait_for(|phase| *phase >= wanted).await.is_ok();
 }
 
-/// Waits until a connection on which nothing is under way is to close.
+/// Waits until an idle connection should be closed for shutdown.
 async fn time_to_close(phases: &mut watch::Receiver<ServerPhase>, was_asked: &AtomicBool) {
     reached(phases, ServerPhase::Closing).await;
     let limit = if was_asked.load(Ordering::Relaxed) { IDLE } else { FIRST_REQUEST };
     stays(phases, limit).await;
 }
 
-/// Waits until the server stops, and then so long, or until it is over.
+/// Waits until `limit` after the server starts closing, or until it aborts its requests.
 async fn stays(phases: &mut watch::Receiver<ServerPhase>, limit: Duration) {
     reached(phases, ServerPhase::Closing).await;
     let _sooner = tokio::time::timeout(limit, reached(phases, ServerPhase::Over)).await;
 }
 
-/// The answer to requests that do not end in time when the server stops.
+/// The error for a request that is aborted at shutdown. The outcome of a write is indeterminate.
 fn given_up(is_read: bool) -> ApiError {
     if is_read {
-        return ApiError::new(Errno::Unavailable, "this node stops; ask another one");
+        return ApiError::new(Errno::Unavailable, "this node is shutting down; use another node");
     }
-    let detail = "this node stops and could not wait for the end of the request, which may have \
-                  been done; ask another node";
+    let detail = "this node shut down before the request completed, so it may or may not have taken \
+         effect; use another node";
     ApiError::new(Errno::HostLost, detail)
 }
 
 fn not_tls() -> ApiError {
-    ApiError::invalid("this address speaks HTTPS: write https:// instead of http://")
+    ApiError::invalid("this address requires HTTPS; use https:// instead of http://")
 }
 
 fn slow_head(limit: Duration) -> ApiError {
-    let detail = format!("the request's head did not come within {} s", limit.as_secs());
+    let detail = format!("the request headers did not arrive within {} s", limit.as_secs());
     ApiError::new(Errno::TimedOut, detail).with_status(http::StatusCode::REQUEST_TIMEOUT)
 }
 

@@ -46,7 +46,7 @@ async fn until_closed(address: SocketAddr) {
     while takes().await {}
 }
 
-/// Tells when it is dropped.
+/// Notifies when it is dropped.
 struct DropNotice(Arc<Notify>);
 
 impl Drop for DropNotice {
@@ -95,7 +95,7 @@ async fn one_connection_too_many_is_told_so_as_json() {
     let router = Router::new().route("/", get(|| async { "yes" }));
     let server = start(router, 1, ConnectionTimeouts::default()).await;
     let mut first = connect(&server).await;
-    // An answer proves that the first has its place.
+    // A response proves that the first connection was admitted.
     first.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
     let mut byte = [0];
     first.read_exact(&mut byte).await.unwrap();
@@ -237,8 +237,8 @@ async fn stopping_closes_idle_connections_while_requests_are_under_way() {
     stopping.await.unwrap();
 }
 
-/// Asks on one connection after the other, as fast as it can, until the server listens no more.
-/// How many were answered; an error is one of a connection that was made.
+/// Sends one request per connection until the server stops listening. Returns the number of
+/// responses, or the error of an established connection.
 fn ask_until_refused(address: SocketAddr) -> io::Result<usize> {
     for answered in 0.. {
         let mut stream = match std::net::TcpStream::connect(address) {

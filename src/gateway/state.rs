@@ -1,4 +1,4 @@
-//! The state that all handlers share.
+//! The state shared by all handlers, and helpers that build responses.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -16,22 +16,17 @@ use crate::config::GatewayOptions;
 use crate::errno::Errno;
 use crate::handles::NodeHandles;
 
-/// The node's handles, and what requests share.
 pub struct GatewayState {
-    /// The node.
     pub handles: NodeHandles,
-    /// Settings.
     pub options: GatewayOptions,
     /// Renders `/metrics`.
     pub recorder: PrometheusHandle,
     /// Memory for request bodies.
     pub budget: BodyBudget,
-    /// Who knows the users.
     pub directory: Arc<UserDirectory>,
 }
 
 impl GatewayState {
-    /// Puts them together.
     pub fn new(
         handles: NodeHandles,
         options: GatewayOptions,
@@ -43,29 +38,29 @@ impl GatewayState {
     }
 }
 
-/// What a handler answers.
 pub type HandlerResult = Result<Response, ApiError>;
 
 /// A JSON response.
 pub fn json<T: Serialize>(status: StatusCode, value: &T) -> HandlerResult {
-    let body = serde_json::to_string(value)
-        .map_err(|error| ApiError::new(Errno::Failed, format!("the answer is no JSON: {error}")))?;
+    let body = serde_json::to_string(value).map_err(|error| {
+        ApiError::new(Errno::Failed, format!("failed to serialize the response: {error}"))
+    })?;
     let kind = HeaderValue::from_static("application/json");
     Ok((status, [(CONTENT_TYPE, kind)], body).into_response())
 }
 
-/// A response of plain bytes.
+/// A binary response.
 pub fn bytes(bytes: bytes::Bytes) -> Response {
     let kind = HeaderValue::from_static("application/octet-stream");
     ([(CONTENT_TYPE, kind)], bytes).into_response()
 }
 
-/// An id as a header's value, without a string of its own.
+/// Formats an id as a header value without an intermediate `String`.
 pub fn id_header(id: impl std::fmt::Display) -> HeaderValue {
     let mut buffer = [0; 40];
     let mut rest = &mut buffer[..];
-    // Ids have at most 32 characters: they fit.
-    let _fits = write!(rest, "{id}");
+    let written = write!(rest, "{id}");
+    debug_assert!(written.is_ok(), "ids have at most 32 characters");
     let left = rest.len();
     let used = buffer.len() - left;
     HeaderValue::from_bytes(&buffer[..used]).unwrap_or(HeaderValue::from_static(""))

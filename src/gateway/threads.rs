@@ -13,10 +13,10 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-/// Most threads, of which there is one for two cores: they share the node's tree of calls.
+/// There is one thread per two cores, up to this limit, because they share the node's call tree.
 const MOST_THREADS: usize = 8;
 
-/// The threads, which end when this is dropped.
+/// The connection threads, which exit when this is dropped.
 pub struct HttpThreads {
     threads: Vec<HttpThread>,
     /// The control runtime.
@@ -31,7 +31,6 @@ struct HttpThread {
 }
 
 impl HttpThreads {
-    /// Starts the threads.
     pub fn start(control: Handle) -> io::Result<Self> {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let threads = (0..(cores / 2).clamp(1, MOST_THREADS)).map(|_| HttpThread::start());
@@ -42,8 +41,8 @@ impl HttpThreads {
         Ok(Self { threads, control })
     }
 
-    /// Serves a connection on the thread that has fewest, but within the control runtime: that has its timers, and
-    /// what it spawns.
+    /// Serves a connection on the least loaded thread. The future is polled in the control
+    /// runtime's context, so its timers and spawned tasks belong to that runtime.
     pub fn serve<F: Future<Output = ()> + Send + 'static>(
         &self,
         stream: TcpStream,
@@ -72,7 +71,8 @@ impl HttpThread {
     fn start() -> io::Result<Self> {
         let (in_use, unused) = oneshot::channel();
         let (tell, told) = std::sync::mpsc::sync_channel(1);
-        // Made on its own thread: within another runtime it could not be dropped after an error.
+        // The runtime is built on its own thread, because after an error it could not be dropped
+        // inside another runtime.
         std::thread::Builder::new().name("faasm-http".into()).spawn(move || {
             match Builder::new_current_thread().enable_io().build() {
                 Ok(runtime) => {

@@ -1,4 +1,4 @@
-//! TLS for clients, with the node's certificate, which can be changed while the node serves.
+//! TLS for client connections. It uses the node's certificate, which can be replaced at run time.
 
 use std::fmt;
 use std::io::{self, IoSlice};
@@ -21,19 +21,18 @@ use tokio_rustls::server::TlsStream;
 
 use crate::net::NodeIdentity;
 
-/// Handshakes at once: each takes a millisecond or so of a processor. Others wait.
+/// Each handshake takes about a millisecond of CPU time. Further ones are queued.
 const HANDSHAKES: usize = 64;
-/// Longest time for a client to come through its handshake, with its wait for others.
+/// Includes the time spent queued behind other handshakes.
 pub const HANDSHAKE: Duration = Duration::from_secs(10);
-/// What the first byte of a TLS connection is: a handshake record.
+/// The first byte of every TLS connection.
 const HANDSHAKE_RECORD: u8 = 0x16;
 
-/// The node's certificate is of no use for TLS.
 #[derive(Debug, thiserror::Error)]
-#[error("the node's certificate is of no use for HTTPS: {0}; make a new one with `faasm cert`")]
+#[error("the node's certificate cannot be used for HTTPS: {0}; create a new one with `faasm cert`")]
 pub struct UnusableIdentity(String);
 
-/// Makes TLS of connections. Cheap to clone.
+/// Accepts TLS connections from clients. Cheap to clone.
 #[derive(Clone)]
 pub struct ClientTls {
     acceptor: TlsAcceptor,
@@ -41,11 +40,11 @@ pub struct ClientTls {
     handshakes: Arc<Semaphore>,
 }
 
-/// The certificate shown to clients now.
+/// The certificate currently presented to clients.
 struct ShownCertificate(ArcSwap<CertifiedKey>);
 
 impl fmt::Debug for ShownCertificate {
-    /// Leaves the private key out.
+    /// Omits the private key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Certificate").finish_non_exhaustive()
     }
@@ -57,18 +56,17 @@ impl ResolvesServerCert for ShownCertificate {
     }
 }
 
-/// How a connection on a TLS address began.
+/// The outcome of accepting a connection on a TLS address.
 pub enum ConnectionStart {
-    /// With TLS.
     Tls(Box<TlsStream<TcpStream>>),
-    /// With something else, most likely HTTP as it is.
+    /// The client does not speak TLS; most likely it sent plain HTTP.
     Plain(TcpStream),
-    /// Not at all: it broke off or took too long.
+    /// The handshake failed or timed out.
     Lost,
 }
 
 impl ClientTls {
-    /// TLS 1.2 and 1.3 with this identity.
+    /// Configures TLS 1.2 and 1.3.
     pub fn new(identity: &NodeIdentity) -> Result<Self, UnusableIdentity> {
         let certificate = Arc::new(ShownCertificate(ArcSwap::from_pointee(certified(identity)?)));
         let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -82,13 +80,13 @@ impl ClientTls {
         Ok(Self { acceptor, certificate, handshakes: Arc::new(Semaphore::new(HANDSHAKES)) })
     }
 
-    /// Shows another certificate from the next handshake on; open connections stay.
+    /// Replaces the certificate for future handshakes. Open connections are unaffected.
     pub fn set_identity(&self, identity: &NodeIdentity) -> Result<(), UnusableIdentity> {
         self.certificate.0.store(Arc::new(certified(identity)?));
         Ok(())
     }
 
-    /// Shakes hands on a new connection.
+    /// Performs the TLS handshake.
     pub async fn begin(&self, stream: TcpStream) -> ConnectionStart {
         let shake = async {
             let mut first = [0];
@@ -97,12 +95,12 @@ impl ClientTls {
                 Ok(1) => return ConnectionStart::Plain(stream),
                 _ => return ConnectionStart::Lost,
             }
-            // It is never closed.
+            // The semaphore is never closed.
             let Ok(_turn) = self.handshakes.acquire().await else { return ConnectionStart::Lost };
             match self.acceptor.accept(stream).await {
                 Ok(stream) => ConnectionStart::Tls(Box::new(stream)),
                 Err(error) => {
-                    tracing::debug!(%error, "a TLS handshake failed");
+                    tracing::debug!(%error, "TLS handshake failed");
                     ConnectionStart::Lost
                 }
             }
@@ -125,9 +123,7 @@ fn certified(identity: &NodeIdentity) -> Result<CertifiedKey, UnusableIdentity> 
 
 /// A client's connection, encrypted or not.
 pub enum ClientStream {
-    /// As it is.
     Plain(TcpStream),
-    /// With TLS.
     Tls(Box<TlsStream<TcpStream>>),
 }
 

@@ -18,7 +18,7 @@ fn issue(authority: &CertificateAuthority) -> NodeIdentity {
     authority.issue(NodeId(1), &["127.0.0.1".parse().unwrap()]).unwrap()
 }
 
-/// A client that trusts this authority.
+/// A client that trusts this CA.
 fn connector(ca_pem: &str) -> TlsConnector {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(ca_pem.as_bytes()).unwrap()).unwrap();

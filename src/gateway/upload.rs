@@ -1,4 +1,4 @@
-//! Reads the limits and the placement of an upload from its query, each within a maximum.
+//! Parses and validates the limits, placement and settings of a function upload.
 
 use std::ops::RangeInclusive;
 
@@ -15,26 +15,25 @@ use crate::instance::network::rules::NetworkRule;
 use crate::wire::function::{FunctionLimits, FunctionSettings, PlacementPolicy, UploadOptions};
 use crate::wire::module::{UnfitModule, check_format};
 
-/// Linear memory: from one wasm page.
+/// Linear memory, in bytes. The minimum is one WebAssembly page.
 const MEMORY: RangeInclusive<u64> = (64 << 10)..=FunctionLimits::MAX_MEMORY;
-/// Run time: longer jobs are better cut into calls that can be placed again.
+/// Longer work should be split into calls, which can be rescheduled.
 const RUN_MS: RangeInclusive<u64> = 1..=(24 * 3_600_000);
-/// Output: kept in memory until it is fetched.
+/// Output is kept in memory until it is fetched.
 const OUTPUT: RangeInclusive<u64> = 0..=(1 << 30);
-/// Log: kept in memory beside the record.
+/// The log is kept in memory with the call record.
 const LOG: RangeInclusive<u64> = 0..=(64 << 20);
 /// Instances of one function on one node.
 const INSTANCES: RangeInclusive<u64> = 1..=100_000;
-/// Threads of one call that run at once.
+/// Concurrent threads of one call.
 const THREADS: RangeInclusive<u64> = 1..=FunctionSettings::MAX_THREADS as u64;
-/// Attempts after the first: a call that kills its nodes must end.
+/// Attempts after the first. Bounded, so that a call that crashes its node eventually fails.
 const RETRIES: RangeInclusive<u64> = 0..=100;
-/// Most nodes a function can be pinned to.
 const MAX_PINS: usize = 64;
 
 const ALLOWED: &str = "memory, run_time, output, log, instances, threads, policy, retries, pin";
 
-/// Reads the limits and the placement of an upload. What is not named has its default.
+/// Parses the limits and placement of an upload. Omitted parameters take their defaults.
 pub fn parse(query: Option<&str>) -> Result<(FunctionLimits, UploadOptions), ApiError> {
     let (mut limits, mut options) = (FunctionLimits::default(), UploadOptions::default());
     for (name, value) in query::parse(query)? {
@@ -48,7 +47,7 @@ pub fn parse(query: Option<&str>) -> Result<(FunctionLimits, UploadOptions), Api
             "log" => limits.log = size(&name, &value, &LOG)?,
             "run_time" => limits.run_ms = run_time(&value)?,
             "instances" => limits.instances = count(&name, &value, &INSTANCES)?,
-            // It is one of the settings.
+            // Part of the function's settings, and parsed separately.
             "threads" => {}
             "retries" => options.retries = count(&name, &value, &RETRIES)?,
             "policy" => options.policy = policy(&value)?,
@@ -59,21 +58,20 @@ pub fn parse(query: Option<&str>) -> Result<(FunctionLimits, UploadOptions), Api
     Ok((limits, options))
 }
 
-/// Reads the settings of an upload, from their header. They are not in the query: that is logged,
-/// and some of them are secret.
+/// Parses the function's settings. They are sent in a header because they may contain secrets, and
+/// query strings are logged.
 pub fn settings(headers: &HeaderMap) -> Result<FunctionSettings, ApiError> {
     let Some(text) = headers.get(SETTINGS_HEADER) else { return Ok(FunctionSettings::default()) };
-    let text = std::str::from_utf8(text.as_bytes()).map_err(|_| "it is not UTF-8".to_owned());
+    let text = std::str::from_utf8(text.as_bytes()).map_err(|_| "not valid UTF-8".to_owned());
     let settings = text.and_then(FunctionSettings::from_json);
-    settings.map_err(|why| ApiError::invalid(format!("the header {SETTINGS_HEADER}: {why}")))
+    settings.map_err(|why| ApiError::invalid(format!("invalid {SETTINGS_HEADER} header: {why}")))
 }
 
-/// Reads a policy's name.
 pub fn policy(value: &str) -> Result<PlacementPolicy, ApiError> {
     value.parse().map_err(|why| query::bad("policy", why))
 }
 
-/// Reads nodes: `n1,n2` or `1,2`.
+/// Parses a list of nodes: `n1,n2` or `1,2`.
 pub fn pins(name: &str, value: &str) -> Result<Vec<NodeId>, ApiError> {
     let nodes: Result<Vec<NodeId>, _> = value.split(',').map(str::parse).collect();
     let mut nodes = nodes.map_err(|why| query::bad(name, why))?;
@@ -85,7 +83,7 @@ pub fn pins(name: &str, value: &str) -> Result<Vec<NodeId>, ApiError> {
     Ok(nodes)
 }
 
-/// Refuses nodes that the cluster does not have; `members` is asked only when there are pins.
+/// Checks that every pinned node is a member. `members` is called only if there are pins.
 pub fn check_pins(
     pins: &[NodeId],
     members: impl FnOnce() -> Vec<MemberView>,
@@ -100,13 +98,15 @@ pub fn check_pins(
         Some(pin) => {
             let known: Vec<String> = members.iter().map(|m| m.node.to_string()).collect();
             let known = known.join(", ");
-            Err(ApiError::invalid(format!("the cluster has no node {pin}: its nodes are {known}")))
+            Err(ApiError::invalid(format!(
+                "node {pin} is not in the cluster, whose nodes are {known}"
+            )))
         }
     }
 }
 
-/// Refuses rules of the network that are none, and those that the user may not name: one of `allowed` must cover
-/// each of them, if there are any such.
+/// Checks that each network rule is valid and is covered by one of the user's `allowed` rules.
+/// `None` allows everything.
 pub fn check_network(
     user: &Name,
     rules: &[String],
@@ -123,20 +123,20 @@ pub fn check_network(
         Some((_, text)) => {
             let quoted = shlex::try_quote(text).unwrap_or_default();
             let detail = format!(
-                "functions of {user} may not connect to {text}; an admin allows it with `faasm user \
-                 set {user} --net {quoted}`, or for all users with the setting function.network"
+                "functions of user {user} may not connect to {text}; an admin can allow it with \
+                 `faasm user set {user} --net {quoted}`, or for all users with the setting \
+                 function.network"
             );
             Err(ApiError::new(Errno::Perm, detail))
         }
     }
 }
 
-/// Refuses at once what is not a binary module.
+/// Cheaply rejects anything that is not a binary WebAssembly module.
 pub fn check_module(bytes: &[u8]) -> Result<(), ApiError> {
     check_format(bytes).map_err(unfit)
 }
 
-/// The answer to a body that cannot be a function.
 pub fn unfit(why: UnfitModule) -> ApiError {
     let code = if why == UnfitModule::TooLarge { Errno::TooBig } else { Errno::Inval };
     ApiError::new(code, format!("the body {why}"))
@@ -148,7 +148,7 @@ pub fn wants_stdout(query: Option<&str>) -> Result<bool, ApiError> {
     Ok(parameters.iter().any(|(name, value)| name == "output" && value.split(',').any(is_stdout)))
 }
 
-/// What the query says of `threads`.
+/// Parses the last `threads` parameter, if any.
 pub fn threads(query: Option<&str>) -> Result<Option<u32>, ApiError> {
     let given = query::parse(query)?.into_iter().rfind(|(name, _)| name == "threads");
     given.map(|(name, value)| count(&name, &value, &THREADS)).transpose()
@@ -169,7 +169,7 @@ fn run_time(value: &str) -> Result<u64, ApiError> {
 }
 
 fn count(name: &str, value: &str, range: &RangeInclusive<u64>) -> Result<u32, ApiError> {
-    let bad = || query::bad(name, format!("`{value}` is no whole number"));
+    let bad = || query::bad(name, format!("`{value}` is not a whole number"));
     let count = value.parse::<u32>().map_err(|_| bad())?;
     within(name, u64::from(count), range, |count| count.to_string()).map(|_| count)
 }
@@ -184,7 +184,7 @@ fn within(
         return Ok(value);
     }
     let (least, most) = (show(*range.start()), show(*range.end()));
-    Err(query::bad(name, format!("{} is not in {least} to {most}", show(value))))
+    Err(query::bad(name, format!("{} is outside the range {least} to {most}", show(value))))
 }
 
 #[cfg(test)]
@@ -271,7 +271,7 @@ mod tests {
             ("run_time=5", "ms, s, m or h"),
             ("output=2GiB", "0B to 1GiB"),
             ("instances=0", "1 to 100000"),
-            ("retries=-1", "no whole number"),
+            ("retries=-1", "not a whole number"),
             ("policy=random", "bin-pack, spread or locality"),
             ("pin=n0", "node id"),
             ("pin=", "node id"),

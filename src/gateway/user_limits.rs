@@ -1,5 +1,5 @@
-//! Limits of each user on a node: requests under way, requests a second, connections. A user beyond
-//! its limit gets 429, while the others keep their share.
+//! Per-user limits on a node: requests in flight, request rate and connections. A user over a limit
+//! gets 429, and other users are unaffected.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,11 +15,10 @@ use crate::config::GatewayOptions;
 use crate::errno::Errno;
 use crate::id::Name;
 
-/// Longest delay of a refusal, when there are too many a second: for clients that ignore
+/// Under a flood, rejections are delayed by up to this long, to slow down clients that ignore
 /// `Retry-After`.
 const LONGEST_REFUSAL: Duration = Duration::from_secs(1);
 
-/// The limits of all users.
 #[derive(Debug)]
 pub struct UserLimits {
     requests: usize,
@@ -27,7 +26,7 @@ pub struct UserLimits {
     users: DashMap<Name, Arc<UserLimit>>,
 }
 
-/// The use of one user.
+/// One user's current usage.
 #[derive(Debug)]
 struct UserLimit {
     under_way: AtomicUsize,
@@ -36,17 +35,14 @@ struct UserLimit {
     refusals: RefusalQueue,
 }
 
-/// Why a request is refused, and how long to wait before saying so.
 #[derive(Debug)]
 pub struct LimitRefusal {
-    /// The answer.
     pub error: ApiError,
-    /// The wait.
+    /// How long to delay the error response.
     pub after: Duration,
 }
 
 impl UserLimits {
-    /// Limits by these settings.
     pub fn new(options: &GatewayOptions) -> Self {
         Self {
             requests: options.user_requests(),
@@ -55,7 +51,7 @@ impl UserLimits {
         }
     }
 
-    /// The permit for one more request of a user.
+    /// Admits a request, unless its user is at the rate limit or the in-flight limit.
     pub fn enter(
         &self,
         principal: &RequestPrincipal,
@@ -66,31 +62,33 @@ impl UserLimits {
         if rate > 0
             && let Err(wait) = lane.pace.lock().take(rate, now)
         {
-            let detail =
-                format!("quota: {} may make {rate} requests a second at each node", principal.name);
+            let detail = format!(
+                "user {} has reached the request rate quota ({rate} per second on each node)",
+                principal.name
+            );
             return Err(lane.refusal(detail, wait, now));
         }
         if !within(&lane.under_way, self.requests) {
             let detail = format!(
-                "{} requests of {} are under way here, the most that one user may have; wait for \
-                 some to end, or ask another node",
-                self.requests, principal.name
+                "user {} has reached the limit on requests in flight on this node ({}); wait for \
+                 some to complete, or use another node",
+                principal.name, self.requests
             );
             return Err(lane.refusal(detail, Duration::ZERO, now));
         }
         Ok(UserRequestPlace(lane))
     }
 
-    /// Counts a connection for the user that uses it.
+    /// Counts a connection against a user's limit.
     fn attach(&self, name: &Name, now: Instant) -> Result<UserConnectionPlace, LimitRefusal> {
         let lane = self.lane(name);
         if !within(&lane.connections, self.connections) {
             let detail = format!(
-                "{} connections of {name} are open here, the most that one user may have; use \
-                 fewer, or ask another node",
+                "user {name} has reached the limit on connections to this node ({}); use fewer \
+                 connections, or use another node",
                 self.connections
             );
-            // Answered at once: while it waited, the connection would take room.
+            // Not delayed, because the connection would count against the node's limit meanwhile.
             let LimitRefusal { error, .. } = lane.refusal(detail, Duration::ZERO, now);
             return Err(LimitRefusal { error: error.closing(), after: Duration::ZERO });
         }
@@ -101,11 +99,11 @@ impl UserLimits {
         if let Some(known) = self.users.get(name) {
             return known.clone();
         }
-        // Only names of users come here, whose number is bounded.
+        // The map is bounded: only authenticated users reach this point.
         self.users.entry(name.clone()).or_insert_with(UserLimit::new).clone()
     }
 
-    /// Forgets a user that was removed.
+    /// Drops the state of a removed user.
     pub fn forget(&self, name: &Name) {
         self.users.remove(name);
     }
@@ -121,7 +119,7 @@ impl UserLimit {
         })
     }
 
-    /// A refusal that tells the client to try again after `retry` or later.
+    /// Builds a rejection whose `Retry-After` is at least `retry`.
     fn refusal(&self, detail: String, retry: Duration, now: Instant) -> LimitRefusal {
         let wait = self.refusals.next(now);
         let error = ApiError::new(Errno::Quota, detail).retry_after(retry.max(wait));
@@ -129,7 +127,7 @@ impl UserLimit {
     }
 }
 
-/// A request's permit of its user; dropping it returns it.
+/// Counts a request against its user's limit until it is dropped.
 #[derive(Debug)]
 pub struct UserRequestPlace(Arc<UserLimit>);
 
@@ -139,7 +137,7 @@ impl Drop for UserRequestPlace {
     }
 }
 
-/// A connection's permit of its user; dropping it returns it.
+/// Counts a connection against its user's limit until it is dropped.
 #[derive(Debug)]
 struct UserConnectionPlace {
     name: Name,
@@ -152,14 +150,14 @@ impl Drop for UserConnectionPlace {
     }
 }
 
-/// The user of a connection, by its latest request.
+/// Attributes a connection to the user of its latest request.
 #[derive(Debug, Default)]
 pub struct ConnectionUser {
     place: Mutex<Option<UserConnectionPlace>>,
 }
 
 impl ConnectionUser {
-    /// A request of this user came on it.
+    /// Charges the connection to `name`, releasing the previous user's permit.
     pub fn used_by(
         &self,
         lanes: &UserLimits,

@@ -1,4 +1,4 @@
-//! What a request about users asks for, from its query.
+//! Parses the query strings of the user administration routes.
 
 use std::time::Duration;
 
@@ -10,24 +10,22 @@ use crate::instance::network::rules::NetworkRule;
 use crate::wire::users::{UserQuotas, UserRole, UserSettings};
 
 const ALLOWED: &str = "role, functions, bytes, running, requests, net";
-/// Most rules of one user.
 const MAX_RULES: usize = 100;
 
-/// A change of a user: what is named.
+/// A partial update of a user. Fields that are `None` stay unchanged.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct UserChange {
-    /// What it may do.
     pub role: Option<UserRole>,
     functions: Option<u32>,
     bytes: Option<u64>,
     running: Option<u32>,
     requests: Option<u32>,
-    /// What its functions may connect to: rules, or within that `None` for the cluster's setting.
+    /// The user's network rules. `Some(None)` reverts to the cluster's setting.
     pub network: Option<Option<Vec<String>>>,
 }
 
 impl UserChange {
-    /// The quotas, where they are not named as they were.
+    /// Applies the changed quotas to `old`.
     pub fn quotas(&self, old: UserQuotas) -> UserQuotas {
         UserQuotas {
             functions: self.functions.unwrap_or(old.functions),
@@ -38,16 +36,14 @@ impl UserChange {
     }
 }
 
-/// A new token.
+/// The options of a new token.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct TokenQuery {
-    /// What people call it.
     pub label: String,
-    /// After which time it is void; never when none is named.
+    /// The token's lifetime; `None` if it never expires.
     pub expires: Option<Duration>,
 }
 
-/// Reads a change of a user.
 pub fn changed(query: Option<&str>) -> Result<UserChange, ApiError> {
     let mut asked = UserChange::default();
     for (name, value) in query::parse(query)? {
@@ -66,7 +62,7 @@ pub fn changed(query: Option<&str>) -> Result<UserChange, ApiError> {
     Ok(asked)
 }
 
-/// Reads rules: `a.org:443,*:80`, `none` or `default`.
+/// Parses network rules: `a.org:443,*:80`, `none` or `default`.
 fn network(value: &str) -> Result<Option<Vec<String>>, ApiError> {
     match value.trim().to_ascii_lowercase().as_str() {
         "default" => return Ok(None),
@@ -80,12 +76,14 @@ fn network(value: &str) -> Result<Option<Vec<String>>, ApiError> {
     NetworkRule::parse_all(&rules).map_err(|why| query::bad("net", why))?;
     let settings = UserSettings { network: Some(rules) };
     match settings.to_json().len() > UserSettings::MAX {
-        true => Err(query::bad("net", format!("more than {} bytes", UserSettings::MAX))),
+        true => Err(query::bad(
+            "net",
+            format!("the rules exceed the limit of {} bytes", UserSettings::MAX),
+        )),
         false => Ok(settings.network),
     }
 }
 
-/// Reads what a new token is to be.
 pub fn token(query: Option<&str>) -> Result<TokenQuery, ApiError> {
     let mut asked = TokenQuery::default();
     for (name, value) in query::parse(query)? {
@@ -94,13 +92,13 @@ pub fn token(query: Option<&str>) -> Result<TokenQuery, ApiError> {
                 asked.label = value;
             }
             "label" => {
-                let why = format!("at most {MAX_LABEL} bytes of printable text are allowed");
+                let why = format!("must be printable text of at most {MAX_LABEL} bytes");
                 return Err(query::bad("label", why));
             }
             "expires" => {
                 let after = parse_duration(&value).map_err(|why| query::bad("expires", why))?;
                 if after.is_zero() {
-                    return Err(query::bad("expires", "a time above 0 is allowed"));
+                    return Err(query::bad("expires", "must be greater than zero"));
                 }
                 asked.expires = Some(after);
             }
@@ -111,7 +109,7 @@ pub fn token(query: Option<&str>) -> Result<TokenQuery, ApiError> {
 }
 
 fn count(name: &str, value: &str) -> Result<u32, ApiError> {
-    value.parse().map_err(|_| query::bad(name, format!("`{value}` is no whole number")))
+    value.parse().map_err(|_| query::bad(name, format!("`{value}` is not a whole number")))
 }
 
 #[cfg(test)]

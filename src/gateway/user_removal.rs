@@ -1,5 +1,5 @@
-//! Applies changes of the users on this node: ends the running calls of removed users, drops their
-//! records and the copies of their values in memory, and sets new limits.
+//! Applies changes of the user table on this node. It updates quotas and, for a removed user,
+//! terminates running calls and drops call records and cached values.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,12 +12,12 @@ use crate::consensus::membership::users::UserTable;
 use crate::id::Name;
 use crate::state::local::LocalTier;
 
-/// When calls of a removed user are looked for, after the first time: one may have been on its way
-/// between two nodes.
+/// Delays between repeated cleanups after a removal, which catch calls that were in transit between
+/// nodes.
 const LOOKS: [Duration; 3] =
     [Duration::from_millis(100), Duration::from_secs(1), Duration::from_secs(3)];
 
-/// Follows the users until their source is gone.
+/// Applies each change of the user table until the channel closes.
 pub async fn follow(
     mut users: watch::Receiver<Arc<UserTable>>,
     front: Arc<AdmittedRoutes>,
@@ -39,7 +39,7 @@ pub async fn follow(
     }
 }
 
-/// A user of the same name that was made since is another one, whose calls stay.
+/// Repeats the cleanup. Stops if a new user of the same name exists, whose calls must survive.
 async fn look_again(
     users: watch::Receiver<Arc<UserTable>>,
     name: Name,
@@ -56,7 +56,7 @@ async fn look_again(
     }
 }
 
-/// The users that were removed, also if there is a new one of the same name.
+/// Returns the removed users, including those that were since recreated under the same name.
 fn removed(before: &UserTable, now: &UserTable) -> Vec<Name> {
     let gone = before.all().iter().filter(|(name, user)| {
         now.get(name.as_str()).is_none_or(|other| other.created_ms != user.created_ms)

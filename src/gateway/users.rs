@@ -1,4 +1,4 @@
-//! Users and their tokens, for admins: `/v1/users`. A change is answered when every node with a live
+//! Administration of users and tokens: `/v1/users`. A change returns once every node with a live
 //! session has applied it.
 
 use std::sync::Arc;
@@ -24,12 +24,12 @@ use crate::wire::members::TokenHash;
 use crate::wire::token;
 use crate::wire::users::{UserCommand, UserRole, UserSettings, UserSettingsPut, UserToken};
 
-/// Longest time until a change is applied: far above a change of leader.
+/// Much longer than a leader election.
 const PROPOSE: Duration = Duration::from_secs(5);
-/// Longest time until every live node has applied it: above the length of a session, after which a
-/// silent node does not count any more.
+/// Timeout for every live node to apply a change. Exceeds the session timeout, after which an
+/// unresponsive node is no longer waited for.
 const SPREAD: Duration = Duration::from_secs(15);
-/// Longest time to delete the schedules and delayed calls of a removed user.
+/// Timeout for deleting a removed user's schedules and delayed calls.
 const DELETE: Duration = Duration::from_secs(20);
 /// The label of the token that a new user gets.
 const FIRST_LABEL: &str = "first";
@@ -58,7 +58,7 @@ pub async fn list(
     state::json(StatusCode::OK, &UsersView { users })
 }
 
-/// `PUT /v1/users/{user}`: makes a user; the answer has its first token, which nobody keeps.
+/// `PUT /v1/users/{user}`: creates a user and returns its first token. Only the hash is stored.
 pub async fn add(
     State(gateway): State<Arc<GatewayState>>,
     _: AdminCaller,
@@ -74,11 +74,11 @@ pub async fn add(
     if let Some(network) = asked.network {
         put_settings(&gateway, &name, &UserSettings { network }).await?;
     }
-    tracing::info!(user = %name, %role, "user made");
+    tracing::info!(user = %name, %role, "user created");
     new_token(&gateway, &name, FIRST_LABEL.to_owned(), 0).await
 }
 
-/// `PATCH /v1/users/{user}`: changes what the query names.
+/// `PATCH /v1/users/{user}`: updates the fields given in the query.
 pub async fn set(
     State(gateway): State<Arc<GatewayState>>,
     _: AdminCaller,
@@ -95,13 +95,13 @@ pub async fn set(
     if let Some(network) = asked.network {
         put_settings(&gateway, &name, &UserSettings { network }).await?;
     }
-    tracing::info!(user = %name, %role, "user changed");
+    tracing::info!(user = %name, %role, "user updated");
     let users = consensus.users();
     let user = users.get(name.as_str()).ok_or_else(|| missing(&name))?;
     state::json(StatusCode::OK, &UserView::new(&name, user))
 }
 
-/// `DELETE /v1/users/{user}`: with its tokens, functions, running calls and values.
+/// `DELETE /v1/users/{user}`: removes a user with its tokens, functions, running calls and values.
 pub async fn remove(
     State(gateway): State<Arc<GatewayState>>,
     _: AdminCaller,
@@ -116,7 +116,7 @@ pub async fn remove(
     let values = ValueRoutes::from_ref(&gateway);
     let (pending, values) = tokio::join!(pending, values::remove_all(&values, &name));
     values?;
-    let pending = pending.map_err(|_| "it takes too long".to_owned());
+    let pending = pending.map_err(|_| "timed out".to_owned());
     pending.and_then(|deleted| deleted.map_err(|error| error.detail)).map_err(|why| {
         let detail = format!(
             "user {name} was removed, but some of its schedules or delayed calls may remain ({why})"
@@ -126,7 +126,7 @@ pub async fn remove(
     state::json(StatusCode::OK, &DeletedView { deleted: name.to_string() })
 }
 
-/// `POST /v1/users/{user}/tokens`: the answer has the token, which nobody keeps.
+/// `POST /v1/users/{user}/tokens`: creates and returns a token. Only the hash is stored.
 pub async fn give_token(
     State(gateway): State<Arc<GatewayState>>,
     _: AdminCaller,
@@ -150,12 +150,12 @@ pub async fn revoke(
 ) -> HandlerResult {
     request::nothing(query.as_deref())?;
     if token.is_empty() {
-        return Err(ApiError::invalid("the path names no token"));
+        return Err(ApiError::invalid("the path does not specify a token"));
     }
     remove_token(&gateway, &name, token).await
 }
 
-/// `DELETE /v1/users/{user}/tokens`: all of them.
+/// `DELETE /v1/users/{user}/tokens`: revokes all of a user's tokens.
 pub async fn revoke_all(
     State(gateway): State<Arc<GatewayState>>,
     _: AdminCaller,
@@ -193,12 +193,12 @@ async fn new_token(
     let token = UserToken { hash, label, created_ms: now_ms(), expires_ms };
     let view = TokenView::from(&token);
     change(gateway, name, UserCommand::PutToken { name: name.to_string(), token }).await?;
-    tracing::info!(user = %name, token = %hash.name(), "token made");
+    tracing::info!(user = %name, token = %hash.name(), "token created");
     let view = NewTokenView { user: name.to_string(), token: text, about: view };
     state::json(StatusCode::OK, &view)
 }
 
-/// Makes a change of the users, and waits until every live node has it.
+/// Commits a change of the user table and waits until every live node has applied it.
 async fn change(gateway: &GatewayState, name: &Name, command: UserCommand) -> Result<(), ApiError> {
     let consensus = &gateway.handles.consensus;
     let applied =
@@ -212,12 +212,16 @@ async fn change(gateway: &GatewayState, name: &Name, command: UserCommand) -> Re
     }
     let everywhere = consensus.wait_applied_everywhere(applied.index, Instant::now() + SPREAD);
     everywhere.await.map_err(|error| {
-        let detail = format!("the change of {name} is made, but not every node has it: {error}");
+        let detail = format!(
+            "the change to user {name} was committed, but not every node has applied it yet: \
+             {error}"
+        );
         ApiError::new(Errno::Unavailable, detail)
     })
 }
 
 fn missing(name: &Name) -> ApiError {
-    let detail = format!("there is no user {name}, or no such token; `faasm user ls` lists them");
+    let detail =
+        format!("user {name} or the given token was not found; list users with `faasm user ls`");
     ApiError::new(Errno::NoEnt, detail)
 }

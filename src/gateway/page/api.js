@@ -35,11 +35,11 @@ export async function request(target, { method = 'GET', body, signal } = {}) {
   signal ??= AbortSignal.timeout(body ? SEND_MS : ASK_MS);
   const options = { method, headers, body, signal, cache: 'no-store' };
   const response = await fetch(`v1/${target}`, options).catch((cause) => {
-    throw new Error(`The node at ${location.host} does not answer.`, { cause });
+    throw new Error(`The node at ${location.host} is not responding.`, { cause });
   });
   if (response.ok) return response;
   const answer = await response.json().catch(() => null);
-  const error = new Error(answer?.error?.detail ?? `The node answers ${response.status}.`);
+  const error = new Error(answer?.error?.detail ?? `The node responded with status ${response.status}.`);
   throw Object.assign(error, { status: response.status });
 }
 

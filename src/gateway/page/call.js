@@ -32,7 +32,7 @@ export function callView(page, given) {
       limit = MOST_SPANS;
       return load();
     }
-    if (!record && !span) throw new Error(`There is no call ${id}, or it is no longer kept.`);
+    if (!record && !span) throw new Error(`Call ${id} was not found. Its record may have expired.`);
     const call = { ...span, ...record };
     // What ranks write is in the log of their job.
     log ??= followLog(page, call.rank === undefined ? id : call.parent);
@@ -54,13 +54,13 @@ export function callView(page, given) {
       final = null;
       page.refresh();
     };
-    const text = `The ${number(spans.length)} calls nearest to the root, of ${number(total)}`;
+    const text = `Showing ${number(spans.length)} of ${count(total, 'call')}, nearest the root first`;
     return [h('span.muted', text), limit < MOST_SPANS && button('Show more', more)];
   }
 
   function actions(call) {
     const cancel = () =>
-      confirm(`Cancel ${spanName(call)} and all calls below it?`) &&
+      confirm(`Cancel ${spanName(call)} and all its descendants?`) &&
       page.act('Cancelling…', () => json(target, { method: 'DELETE' }));
     const href = `#/${functionPath(call.function.split('@')[0])}`;
     if (call.phase !== 'done') return button('Cancel', cancel, { class: 'danger' });
@@ -99,14 +99,14 @@ function about(call, tree) {
     Node: call.node && nodeChip(call.node),
     Requested: moment(call.requested_us || accepted),
     Queued: started > 0 && duration(started - accepted),
-    Ran: began > 0 && duration((ended || tree?.now_us || Date.now() * 1000) - began),
-    Try: call.attempt > 0 && call.attempt + 1,
+    'Run time': began > 0 && duration((ended || tree?.now_us || Date.now() * 1000) - began),
+    Attempt: call.attempt > 0 && call.attempt + 1,
     Ranks: call.job?.ranks,
     Note: call.job?.note,
-    'Waits in': call.waits_in,
+    'Blocked in': call.waits_in,
     'Called by': call.parent && callLink(call.parent),
     Root: root && h('a', { href: callHref(root.call) }, root.function),
-    Id: h('span.id', call.call),
+    ID: h('span.id', call.call),
     Trace: call.trace && h('span.id', call.trace),
   });
 }
@@ -114,8 +114,8 @@ function about(call, tree) {
 const noSpans = (call) =>
   empty(
     call.phase === 'queued'
-      ? 'It has not begun.'
-      : 'Its span is no longer kept, or is too far from the root.',
+      ? 'The call has not started yet.'
+      : 'The call’s span has expired or is too far from the root.',
   );
 
 function work(rows) {
@@ -125,8 +125,8 @@ function work(rows) {
     [
       ['Node', (row) => nodeChip(row.node)],
       ['Function', (row) => row.function, 'name'],
-      ['Ended', (row) => count(row.calls, 'call'), 'right'],
-      ['Time', (row) => duration(row.busy_us), 'right'],
+      ['Completed', (row) => count(row.calls, 'call'), 'right'],
+      ['Busy time', (row) => duration(row.busy_us), 'right'],
     ],
   );
 }

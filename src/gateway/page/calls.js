@@ -9,7 +9,7 @@ import { nodeChip, silentNodes, statusBadge, table } from './widgets.js';
 const PAGE = 50;
 const JOBS = 200;
 const ALIVE = 'queued,running';
-const PHASES = { all: 'All', [ALIVE]: 'Alive', done: 'Ended', failed: 'Failed' };
+const PHASES = { all: 'All', [ALIVE]: 'Active', done: 'Completed', failed: 'Failed' };
 
 /** Outlives the view, so that going back finds the list as it was left. */
 const filter = { phase: 'all', function: '', after: '' };
@@ -23,7 +23,7 @@ export function callsView(page) {
     if (/^[\da-f]{32}$/i.test(text.trim())) location.hash = callHref(text.trim());
     else change({ function: text.trim() });
   };
-  const label = 'Function or call id';
+  const label = 'Function or call ID';
   const box = { type: 'search', placeholder: label, 'aria-label': label };
   const oninput = (event) => event.target.value || change({ function: '' });
   return {
@@ -44,7 +44,7 @@ export function callsView(page) {
         next && button('Older', () => change({ after: next })),
       ];
       const list =
-        isFiltered && !calls.length ? empty(invalid ?? 'No call fits.') : callsTable(calls);
+        isFiltered && !calls.length ? empty(invalid ?? 'No matching calls.') : callsTable(calls);
       return [
         h('h1', 'Calls'),
         card('Newest first', tools, list, pages.some(Boolean) && h('div.foot', pages)),
@@ -75,7 +75,7 @@ const idCell = (call) => h('span.id.muted', call.call);
 export function callsTable(calls) {
   if (!calls.length) {
     return empty(
-      'No calls lately. ',
+      'No recent calls. ',
       h('a', { href: '#/functions' }, 'Upload and invoke a function'),
       '.',
     );
@@ -84,9 +84,9 @@ export function callsTable(calls) {
     ['Function', nameLink, 'name'],
     ['Status', (call) => statusBadge({ ...call, error: call.error && { code: call.error } })],
     ['Node', (call) => !call.due_ms && call.node && nodeChip(call.node), 'wide'],
-    ['Id', idCell, 'wide'],
-    ['Began', (call) => moment(call.due_ms ? call.due_ms * 1000 : call.since_us), 'right wide'],
-    ['Time', took, 'right'],
+    ['ID', idCell, 'wide'],
+    ['Started', (call) => moment(call.due_ms ? call.due_ms * 1000 : call.since_us), 'right wide'],
+    ['Duration', took, 'right'],
   ]);
 }
 
@@ -102,18 +102,18 @@ export function jobsView() {
       ['Program', nameLink, 'name'],
       ['Status', statusBadge],
       ['Ranks', (job) => number(job.ranks), 'right'],
-      ['Id', idCell, 'wide'],
-      ['Began', ({ times }) => moment(times.accepted_us), 'right wide'],
-      ['Time', ({ times }) => duration((times.ended_us || now) - times.accepted_us), 'right'],
+      ['ID', idCell, 'wide'],
+      ['Started', ({ times }) => moment(times.accepted_us), 'right wide'],
+      ['Duration', ({ times }) => duration((times.ended_us || now) - times.accepted_us), 'right'],
     ]);
-  const none = empty('No jobs lately. Start one: ', h('code', 'faasm mpirun -n 8 ./program.wasm'));
+  const none = empty('No recent jobs. To start one: ', h('code', 'faasm mpirun -n 8 ./program.wasm'));
   return {
     title: 'Jobs',
     load: () => json(`jobs?limit=${JOBS}`),
     render: (jobs) => [
       h('h1', 'MPI jobs'),
       silentNodes(jobs),
-      card('Alive and ended', null, jobs.spans.length ? list(jobs) : none),
+      card('Active and recent', null, jobs.spans.length ? list(jobs) : none),
     ],
   };
 }

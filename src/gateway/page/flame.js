@@ -33,7 +33,7 @@ function framesOf(spans) {
 }
 
 const describe = ({ name, calls, total, own }) =>
-  `${name}: ${count(calls.length, 'call')}, ${duration(total)} in all, ${duration(own)} itself`;
+  `${name}: ${count(calls.length, 'call')}, ${duration(total)} total, ${duration(own)} self`;
 
 /** Places frames side by side from `left`; of those above the zoom only the one that leads to it. */
 function layOut(frames, zoom, { left, width, total, above }, into = []) {
@@ -51,7 +51,7 @@ function layOut(frames, zoom, { left, width, total, above }, into = []) {
 
 export function flameGraph(page) {
   let zoom = [];
-  let pointedAt = 'Choose a frame to zoom in.';
+  let pointedAt = 'Select a frame to zoom in.';
   const zoomTo = (names) => () => {
     zoom = names;
     page.redraw();

@@ -30,8 +30,8 @@ export function functionsView(page) {
     render({ functions }) {
       const found = functions.filter((one) => one.function.toLowerCase().includes(search));
       const none = functions.length
-        ? empty('No function fits.')
-        : empty('None yet. ', h('code', 'faasm new hello'), ' begins one; upload its module here.');
+        ? empty('No matching functions.')
+        : empty('No functions yet. Create one with ', h('code', 'faasm new hello'), '.');
       const more =
         found.length > ROWS && h('div.foot', `${ROWS} of ${count(found.length, 'function')}`);
       return [
@@ -63,7 +63,7 @@ function list(functions) {
 function uploadForm(page) {
   const submit = ({ module, name, ...options }) =>
     page.act(`Uploading and compiling ${size(module.size)}…`, async () => {
-      if (module.size > MAX_MODULE) throw new Error(`A module has at most ${size(MAX_MODULE)}.`);
+      if (module.size > MAX_MODULE) throw new Error(`The module size limit is ${size(MAX_MODULE)}.`);
       const target = functionPath(
         name.includes('/') ? name.trim() : `${page.me.user}/${name.trim()}`,
       );
@@ -79,7 +79,7 @@ function uploadForm(page) {
     required: true,
     placeholder: `${page.me.user}/hello`,
     pattern: `\\s*(${NAME}/)?${NAME}\\s*`,
-    title: 'NAME or USER/NAME, of letters, digits, _ - and .',
+    title: 'NAME or USER/NAME, using letters, digits, _ - and .',
   };
   return form(
     'fields',
@@ -92,9 +92,9 @@ function uploadForm(page) {
     h(
       'div.row',
       field('Memory', input('memory', { placeholder: '1GiB' })),
-      field('Longest run', input('run_time', { placeholder: '5m' })),
+      field('Time limit', input('run_time', { placeholder: '5m' })),
       field('Placement', select('policy', POLICIES)),
-      field('Output is', select('output', { '': 'set by the code', stdout: 'what it prints' })),
+      field('Output', select('output', { '': 'set by function', stdout: 'stdout' })),
     ),
     h('button.primary', 'Upload'),
   );

@@ -27,7 +27,7 @@ export function functionView(page, user, name) {
       h('div.title', h('h1', key), h('div.tools', button('Remove', remove, { class: 'danger' }))),
       h('section.card', about(found)),
       card('Invoke', null, invokeForm(page, target)),
-      card('Latest calls', null, calls.length ? callsTable(calls) : empty('None lately.')),
+      card('Recent calls', null, calls.length ? callsTable(calls) : empty('No recent calls.')),
     ],
   };
 }
@@ -38,10 +38,10 @@ function about({ limits, settings = {}, ...found }) {
     Uploaded: moment(found.uploaded_ms * 1000),
     Size: size(found.size),
     Memory: size(limits.memory),
-    'Longest run': duration(limits.run_ms * 1000),
+    'Time limit': duration(limits.run_ms * 1000),
     Placement: found.policy,
     Retries: found.retries,
-    'Only on': found.pin.join(', '),
+    'Pinned to': found.pin.join(', '),
     Environment: Object.keys({ ...settings.environment, ...settings.secrets }).join(', '),
     Network: settings.network?.join(', '),
   });
@@ -74,7 +74,7 @@ function invokeForm(page, target) {
     field('Input', h('textarea', { name: 'text', rows: 3, spellcheck: 'false' }, last.text)),
     h(
       'div.row',
-      field('Or a file as input', input('file', { type: 'file' })),
+      field('Or an input file', input('file', { type: 'file' })),
       field('Arguments', input('args', { value: last.args, placeholder: 'one "and another"' })),
       field(
         'MPI ranks',

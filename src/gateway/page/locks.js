@@ -24,9 +24,9 @@ export function locksView() {
     },
     render: ({ locks, functions }) => [
       h('h1', 'Locks'),
-      !locks.length && h('section.card', empty('No global lock is held.')),
+      !locks.length && h('section.card', empty('No global locks are held.')),
       locks.length > LOCKS &&
-        h('p', `The ${LOCKS} with most waiters, of ${count(locks.length, 'lock')}.`),
+        h('p', `Showing the ${LOCKS} most contended of ${count(locks.length, 'lock')}.`),
       locks.slice(0, LOCKS).map((lock) => lockCard(lock, functions)),
     ],
   };
@@ -55,11 +55,11 @@ export function lockQueue(lock, functions = new Map()) {
     );
   };
   const state = ({ holds, mode }) =>
-    holds ? badge('good', `holds to ${mode}`) : badge('warn', `waits to ${mode}`);
+    holds ? badge('good', `holds ${mode} lock`) : badge('warn', `waiting to ${mode}`);
   return table([...holders.slice(0, CALLS), ...waiters], (one) => one.call, [
     ['Call', (one) => [callLink(one.call), ' ', functions.get(one.call)], 'name'],
     ['Node', (one) => nodeChip(one.node), 'wide'],
     ['State', state],
-    ['Waits for', (one) => !one.holds && waitsFor(one)],
+    ['Blocked by', (one) => !one.holds && waitsFor(one)],
   ]);
 }

@@ -47,7 +47,7 @@ export function followLog(page, call) {
       timer ??= setTimeout(show, GATHER_MS);
       bytes += part.value.length;
       if (bytes > MOST_BYTES) {
-        problem = `Followed for ${size(MOST_BYTES)}. Download the log when the call has ended.`;
+        problem = `Paused at ${size(MOST_BYTES)}. Download the log when the call completes.`;
         await reader.cancel();
       }
     }
@@ -59,7 +59,7 @@ export function followLog(page, call) {
       following = false;
     } catch (error) {
       if (page.signal.aborted) return;
-      problem = error.status ? error.message : 'The log broke off; trying again.';
+      problem = error.status ? error.message : 'Log stream interrupted. Reconnecting…';
       following = ![401, 403, 404].includes(error.status);
       if (following) setTimeout(follow, RETRY_MS);
     }
@@ -72,7 +72,7 @@ export function followLog(page, call) {
     card(
       'Log',
       following ? badge('live', 'following') : shown && button('Download', save),
-      shown ? h('pre.log', { tabindex: 0 }, shown) : !problem && empty('Nothing was printed.'),
+      shown ? h('pre.log', { tabindex: 0 }, shown) : !problem && empty('The log is empty.'),
       problem && empty(problem),
       text.length === TAIL && h('div.foot', 'Earlier lines are not shown.'),
     );

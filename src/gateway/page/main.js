@@ -86,12 +86,12 @@ class Page {
   /** Does what the user asked for, one thing at a time; says so meanwhile, and why it failed. */
   async act(doing, action) {
     if (this.doing) return;
-    Object.assign(this, { doing, refusal: null });
+    Object.assign(this, { doing, failure: null });
     this.redraw();
     try {
       await action();
     } catch (error) {
-      this.refusal = error.message;
+      this.failure = error.message;
     }
     this.doing = null;
     this.redraw();
@@ -131,9 +131,9 @@ function redraw() {
 
 function toast() {
   if (current.doing) return h('div.toast', { role: 'status' }, h('progress'), current.doing);
-  const dismiss = () => Object.assign(current, { refusal: null }).redraw();
-  const content = [h('span', current.refusal), button('Close', dismiss)];
-  return current.refusal && h('div.toast.notice', { role: 'alert' }, content);
+  const dismiss = () => Object.assign(current, { failure: null }).redraw();
+  const content = [h('span', current.failure), button('Close', dismiss)];
+  return current.failure && h('div.toast.notice', { role: 'alert' }, content);
 }
 
 function header() {
@@ -146,7 +146,7 @@ function header() {
       'div.tools',
       h('span.muted.wide', me?.user),
       me && button(paused ? 'Resume' : 'Pause', togglePause, { class: paused && 'primary' }),
-      button('Theme', toggleTheme, { title: 'Light or dark' }),
+      button('Theme', toggleTheme, { title: 'Toggle light or dark theme' }),
       me?.token && button('Sign out', signOut),
     ),
   ];
@@ -161,17 +161,17 @@ function signIn() {
   const content = form(
     'fields',
     submit,
-    token.get() && notice('The token is wrong, expired or revoked.'),
+    token.get() && notice('The token is invalid, expired or revoked.'),
     field('Token', entry),
     h('button.primary', 'Sign in'),
     h(
       'p.muted',
       [
-        'The first admin’s token is the file ',
+        'The first admin’s token is in the file ',
         h('code', 'admin.token'),
         ' in the data directory. ',
       ],
-      ['Admins make others with ', h('code', 'faasm user token NAME'), '.'],
+      ['Admins can create more with ', h('code', 'faasm user token NAME'), '.'],
     ),
   );
   return h('div.narrow', { key: 'sign in' }, card('Sign in', null, content));

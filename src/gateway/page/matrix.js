@@ -1,10 +1,10 @@
-// Who sent how much to whom in an MPI job.
+// Communication matrix in an MPI job.
 
 import { h } from './dom.js';
 import { count, number, percent, size, sum } from './format.js';
 import { arrowKeys, card, chartItem, choice } from './widgets.js';
 
-/** Up to so many columns have room for numbers; of more, only so many get a heading. */
+/** Up to so many columns show numbers; of more, only so many get a heading. */
 const NUMBERED = 12;
 const HEADINGS = 8;
 
@@ -55,7 +55,7 @@ export function trafficMatrix(page) {
         style: { '--side': firsts.length },
         onkeydown: arrowKeys(firsts.length),
       },
-      h('caption', 'Rows send, columns receive.', group > 1 && ` Each is ${group} ranks.`),
+      h('caption', 'Rows: senders. Columns: receivers.', group > 1 && ` ${group} ranks each.`),
       h('thead', h('tr', h('td'), firsts.map(heading('col')))),
       h('tbody', firsts.map(row)),
     );
@@ -64,7 +64,7 @@ export function trafficMatrix(page) {
       messages: sum(cells, (one) => one.messages),
     };
     return card(
-      'Who sent how much to whom',
+      'Communication matrix',
       choice({ bytes: 'Bytes', messages: 'Messages' }, measure, (next) =>
         change({ measure: next }),
       ),

@@ -1,9 +1,9 @@
-//! The page at `/`: a client of the HTTP API, for browsers. Its files are part of the binary and are
-//! served as they are written, without a build step or a library. They hold no data, so anybody may
-//! load them; the page asks for a token where the API does.
+//! The web UI at `/`, a browser client of the HTTP API. Its files are embedded in the binary and
+//! served unmodified, with no build step or library. They contain no data and need no
+//! authentication; the UI prompts for a token when the API requires one.
 //!
-//! `main.js` routes and refreshes, `api.js` asks, `dom.js` draws; the other scripts are a view or a
-//! chart each.
+//! `main.js` routes and refreshes, `api.js` sends requests, and `dom.js` renders. Most other
+//! scripts implement one view or chart.
 
 use axum::response::IntoResponse;
 use http::Uri;
@@ -13,7 +13,8 @@ use super::error::ApiError;
 use super::state::HandlerResult;
 use crate::errno::Errno;
 
-/// Nothing from elsewhere, nothing inline, no frame around it, and no text that becomes markup.
+/// The content security policy: no external or inline resources, no framing, and no conversion of
+/// strings to markup.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
                       connect-src 'self'; base-uri 'none'; form-action 'none'; \
                       frame-ancestors 'none'; require-trusted-types-for 'script'; \
@@ -55,7 +56,7 @@ pub async fn file(uri: Uri) -> HandlerResult {
     let asked = uri.path().rsplit('/').next();
     let found = FILES.iter().find(|(name, _)| Some(*name) == asked);
     let (name, text) =
-        found.ok_or_else(|| ApiError::new(Errno::NoEnt, "the page has no such file"))?;
+        found.ok_or_else(|| ApiError::new(Errno::NoEnt, "no such file in the web UI"))?;
     let kind = match name.rsplit('.').next() {
         Some("css") => "text/css; charset=utf-8",
         Some("svg") => "image/svg+xml",
@@ -65,6 +66,6 @@ pub async fn file(uri: Uri) -> HandlerResult {
 }
 
 fn served(kind: &'static str, text: &'static str) -> impl IntoResponse {
-    // Not cached: after an upgrade the files must fit each other and the API.
+    // Not cached, so that after an upgrade the files match each other and the API.
     ([(CONTENT_TYPE, kind), (CONTENT_SECURITY_POLICY, POLICY), (CACHE_CONTROL, "no-cache")], text)
 }

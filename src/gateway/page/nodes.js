@@ -28,11 +28,11 @@ export function nodesView(page) {
       return json('nodes/usage');
     },
     render: ({ cluster, answered_by: answeredBy, nodes }) => [
-      h('div.title', h('h1', `Cluster ${cluster}`), h('span.muted', `as ${answeredBy} sees it`)),
+      h('div.title', h('h1', `Cluster ${cluster}`), h('span.muted', `as seen by ${answeredBy}`)),
       !nodes.some((node) => node.leader) && notice('No leader: a majority of voters must be up.'),
       totals(nodes),
       h('div.nodes', nodes.map(nodeCard)),
-      card('Latest calls', h('a', { href: '#/calls' }, 'All calls'), calls),
+      card('Recent calls', h('a', { href: '#/calls' }, 'All calls'), calls),
     ],
   };
 }
@@ -48,8 +48,8 @@ function totals(nodes) {
   return h(
     'div.tiles',
     tile('Nodes up', `${up.length} of ${nodes.length}`),
-    tile('Calls alive', number(sum(up, (usage) => usage.live + usage.queued))),
-    tile('Calls a second', number(ended.at(-1)), ended),
+    tile('Active calls', number(sum(up, (usage) => usage.live + usage.queued))),
+    tile('Calls per second', number(ended.at(-1)), ended),
     tile('Failed, last minute', number(sum(failed, Number)), failed),
   );
 }
@@ -68,7 +68,7 @@ function nodeCard(node) {
     'section.card',
     { key: node.node, style: nodeHue(node.node) },
     head,
-    usage ? gauges(usage) : empty(node.error ?? 'It does not answer.'),
+    usage ? gauges(usage) : empty(node.error ?? 'The node is not responding.'),
     h('div.foot', h('span', node.http), h('span', about)),
   );
 }

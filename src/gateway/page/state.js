@@ -63,7 +63,7 @@ export function stateView(page) {
 function describe({ shard, owner, in_sync: inSync }, values) {
   const here = values.filter((value) => value.shard === shard);
   const held = `${count(here.length, 'listed value')}, ${size(sum(here, (value) => value.size))}`;
-  return `Shard ${shard}: owner ${owner}, in sync on ${inSync.join(', ')}; ${held}`;
+  return `Shard ${shard}: primary ${owner}, in sync on ${inSync.join(', ')}; ${held}`;
 }
 
 function shardsCard(shards, values, change) {
@@ -77,19 +77,19 @@ function shardsCard(shards, values, change) {
       ...chartItem(at),
     });
   const owners = Map.groupBy(shards, (shard) => shard.owner);
-  const entry = (node) => h('span', nodeChip(node), ` owns ${owners.get(node).length}`);
+  const entry = (node) => h('span', nodeChip(node), `: ${count(owners.get(node).length, 'shard')}`);
   const lacking = shards.filter(lacksCopies).length;
   const chosen = shards[filter.shard];
   return card(
     'Shards',
-    lacking ? badge('bad', `${lacking} lack copies`) : badge('good', 'all copies in sync'),
+    lacking ? badge('bad', `${lacking} degraded`) : badge('good', 'all replicas in sync'),
     h('div.shards', { onkeydown: arrowKeys(COLUMNS) }, shards.map(cell)),
     h(
       'div.foot',
       h('div.legend', [...owners.keys()].sort(byName).map(entry)),
       chosen
         ? describe(chosen, values)
-        : 'Strong colours hold values of the list. Choose one to see them.',
+        : 'Highlighted shards hold listed values. Select one to filter the list.',
     ),
   );
 }
@@ -106,7 +106,7 @@ function searchForm(me, users, change) {
       { id: 'users' },
       users.map((value) => h('option', { value })),
     ),
-    input('prefix', { ...named('Key begins with'), type: 'search', value: filter.prefix }),
+    input('prefix', { ...named('Key prefix'), type: 'search', value: filter.prefix }),
     h('button', 'List'),
   );
 }
@@ -115,17 +115,17 @@ function valuesList(shards, { values, next, problem }, change) {
   const shown = values.filter((value) => [null, value.shard].includes(filter.shard));
   const pages = [
     filter.shard !== null && button('All shards', () => change({ shard: null })),
-    filter.after && button('First keys', () => change({ after: '' })),
-    next && button('Next keys', () => change({ after: next })),
+    filter.after && button('First page', () => change({ after: '' })),
+    next && button('Next page', () => change({ after: next })),
   ];
   const list = table(shown, (value) => value.key, [
     ['Key', (value) => h('a', { href: valueHref(value) }, value.key), 'name'],
     ['Size', (value) => size(value.size), 'right'],
     ['Shard', (value) => value.shard, 'right'],
-    ['Owner', (value) => shards[value.shard] && nodeChip(shards[value.shard].owner), 'right'],
+    ['Primary', (value) => shards[value.shard] && nodeChip(shards[value.shard].owner), 'right'],
   ]);
   return [
-    shown.length ? list : empty(problem ?? `No values of ${filter.user} here.`),
+    shown.length ? list : empty(problem ?? `No values found for ${filter.user}.`),
     pages.some(Boolean) && h('div.foot', pages),
   ];
 }
@@ -151,9 +151,9 @@ export function valueView(page, user, ...parts) {
           Size: size(info.size),
           Version: h('span.id', info.etag),
           Shard: shard?.shard,
-          Owner: shard && nodeChip(shard.owner),
+          Primary: shard && nodeChip(shard.owner),
           'In sync': shard && h('div.legend', shard.in_sync.map(nodeChip)),
-          'In memory': copies.map((copy) => `${size(copy.bytes)} on ${copy.node}`).join(', '),
+          Cached: copies.map((copy) => `${size(copy.bytes)} on ${copy.node}`).join(', '),
         }),
       ),
       lock && card('Lock', null, lockQueue(lock)),

@@ -61,7 +61,7 @@ export function timeline(page) {
       event.stopPropagation();
       toggle();
     };
-    const fold = { tabindex: -1, 'aria-label': 'Calls below', 'aria-expanded': String(isOpen) };
+    const fold = { tabindex: -1, 'aria-label': 'Child calls', 'aria-expanded': String(isOpen) };
     const link = { href: callHref(span.call), title: span.function, onkeydown, ...chartItem(at) };
     return h(
       'div.label',
@@ -95,7 +95,7 @@ export function timeline(page) {
     const rows = depthFirst(roots, (span) => !folded.has(span.key)).map(row);
     return [
       h('div.timeline', { onkeydown: arrowKeys() }, h('div.axis', h('div', ticks)), rows),
-      h('div.foot', legend(all), 'Thin: queued. Thick: begun.'),
+      h('div.foot', legend(all), 'Thin bar: queued. Thick bar: running.'),
     ];
   }
 

@@ -53,7 +53,7 @@ export function statusBadge({ phase, result, error, due_ms: due }) {
 }
 
 export const silentNodes = ({ silent }) =>
-  silent.length > 0 && notice(`No answer from ${silent.join(', ')}: what ran there is missing.`);
+  silent.length > 0 && notice(`No response from ${silent.join(', ')}; some calls may be missing.`);
 
 export const field = (label, control) => h('label', h('span', label), control);
 
@@ -106,6 +106,6 @@ export async function preview(page, target, length, name) {
   const save = () => page.act('Downloading…', () => download(target, name));
   return [
     h('pre.bytes', { tabindex: 0 }, text),
-    h('div.foot', cut && `The first ${size(PREVIEW)} of `, size(length), button('Download', save)),
+    h('div.foot', cut && `First ${size(PREVIEW)} of `, size(length), button('Download', save)),
   ];
 }

@@ -1,4 +1,4 @@
-//! What a request about values asks for: whose, which, and its query.
+//! Parses the paths and query strings of the state routes.
 
 use axum::extract::{FromRequestParts, RawPathParams};
 use http::request::Parts;
@@ -11,14 +11,14 @@ use crate::id::Name;
 use crate::wire::shards::{MAX_KEY, StateKey};
 use crate::wire::state::{MAX_LISTED, MAX_VALUE};
 
-/// Longest user's name that is quoted in an error.
+/// Longest user name quoted in an error.
 const MAX_QUOTED: usize = 80;
 
-/// The value that a path names, as `{user}/{*key}`: the caller's own, or any for an admin.
+/// The `{user}/{*key}` of a value that the caller may access.
 #[derive(Debug)]
 pub struct ValuePath(pub StateKey);
 
-/// The user that a path names: the caller, or anyone for an admin.
+/// A `{user}` whose resources the caller may access.
 #[derive(Debug)]
 pub struct ValuesPath(pub Name);
 
@@ -44,7 +44,7 @@ impl<S: Send + Sync> FromRequestParts<S> for ValuePath {
         match key.is_valid() {
             true => Ok(Self(key)),
             false => Err(ApiError::invalid(format!(
-                "a key has 1 to {MAX_KEY} bytes, none of them NUL, and this one has {}",
+                "a key must have 1 to {MAX_KEY} bytes and no NUL byte; this key has length {}",
                 key.key.len()
             ))),
         }
@@ -54,21 +54,21 @@ impl<S: Send + Sync> FromRequestParts<S> for ValuePath {
 async fn params<S: Send + Sync>(parts: &mut Parts, state: &S) -> Result<RawPathParams, ApiError> {
     RawPathParams::from_request_parts(parts, state)
         .await
-        .map_err(|error| ApiError::invalid(format!("the path cannot be read: {error}")))
+        .map_err(|error| ApiError::invalid(format!("invalid path: {error}")))
 }
 
 fn param<'a>(params: &'a RawPathParams, name: &str) -> &'a str {
     params.iter().find(|(key, _)| *key == name).map_or("", |(_, value)| value)
 }
 
-/// Where a PUT writes inside a value; the whole value when it does not say.
+/// Parses `?offset` of a PUT. Without it, the PUT replaces the whole value.
 pub fn offset(query: Option<&str>) -> Result<Option<u64>, ApiError> {
     let mut offset = None;
     for (name, value) in query::parse(query)? {
         match name.as_str() {
             "offset" => {
                 let number = parse_size(&value).ok().filter(|offset| *offset < MAX_VALUE);
-                let why = format!("0 to {} are allowed", MAX_VALUE - 1);
+                let why = format!("must be between 0 and {}", MAX_VALUE - 1);
                 offset = Some(number.ok_or_else(|| query::bad(&name, why))?);
             }
             _ => return Err(query::unknown(&name, "offset")),
@@ -77,24 +77,22 @@ pub fn offset(query: Option<&str>) -> Result<Option<u64>, ApiError> {
     Ok(offset)
 }
 
-/// Which values of a user are listed.
+/// The query of `GET /v1/state/{user}`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ValuesFilter {
-    /// Keys that begin so.
     pub prefix: String,
-    /// Keys behind this one.
+    /// The pagination cursor: only later keys are listed.
     pub after: Option<String>,
-    /// At most so many; as many as one answer lists when the request does not say.
+    /// Defaults to the maximum page size.
     pub most: u32,
 }
 
-/// Reads which values are listed.
 pub fn listed(query: Option<&str>) -> Result<ValuesFilter, ApiError> {
     let mut listed = ValuesFilter { prefix: String::new(), after: None, most: MAX_LISTED };
     for (name, value) in query::parse(query)? {
         match name.as_str() {
             "prefix" | "after" if value.len() > MAX_KEY => {
-                return Err(query::bad(&name, format!("a key has at most {MAX_KEY} bytes")));
+                return Err(query::bad(&name, format!("must be at most {MAX_KEY} bytes long")));
             }
             "prefix" => listed.prefix = value,
             "after" => listed.after = Some(value).filter(|after| !after.is_empty()),
@@ -104,7 +102,7 @@ pub fn listed(query: Option<&str>) -> Result<ValuesFilter, ApiError> {
     }
     match (1..=MAX_LISTED).contains(&listed.most) {
         true => Ok(listed),
-        false => Err(query::bad("limit", format!("1 to {MAX_LISTED} are allowed"))),
+        false => Err(query::bad("limit", format!("must be between 1 and {MAX_LISTED}"))),
     }
 }
 

@@ -1,7 +1,7 @@
-//! What a request asks to be so before it is done: `If-Match`, `If-None-Match`, `If-Range`, the two
-//! conditions on dates, and the part that it wants, `Range` (RFC 9110, 13 and 14). Pure.
+//! Conditional and range requests (RFC 9110, sections 13 and 14): `If-Match`, `If-None-Match`,
+//! `If-Modified-Since`, `If-Unmodified-Since`, `If-Range` and `Range`. Performs no I/O.
 //!
-//! Values have no modification time, so dates are ignored for them, as the RFC requires.
+//! Values have no modification time, so date conditions are ignored for them, as the RFC requires.
 
 use std::time::UNIX_EPOCH;
 
@@ -15,15 +15,15 @@ use crate::files::conditional::{EntryCondition, VersionSet};
 use crate::gateway::error::ApiError;
 use crate::wire::state::{ByteExtent, ValueVersion, WriteCondition};
 
-/// Most tags of one request.
+/// Maximum entity tags in one header.
 const MAX_TAGS: usize = 100;
 
-/// Conditions of one request.
+/// The preconditions of a request.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct HttpConditions {
     matches: Option<EntityTags>,
     none_match: Option<EntityTags>,
-    /// In seconds since 1970.
+    /// In Unix seconds.
     unmodified_since: Option<u64>,
     modified_since: Option<u64>,
 }
@@ -32,23 +32,21 @@ pub struct HttpConditions {
 enum EntityTags {
     /// `*`
     Any,
-    /// Each with whether it is weak.
+    /// Pairs of `(is_weak, tag)`.
     These(Vec<(bool, String)>),
 }
 
-/// What the conditions say of a value.
+/// The result of evaluating the preconditions of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConditionVerdict {
-    /// Go on.
     Holds,
-    /// The reader has it already: 304.
+    /// 304.
     NotModified,
     /// 412.
     Failed,
 }
 
 impl HttpConditions {
-    /// Reads them.
     pub fn parse(headers: &HeaderMap) -> Result<Self, ApiError> {
         let (matches, none_match) = (tags(headers, IF_MATCH)?, tags(headers, IF_NONE_MATCH)?);
         let unmodified_since = date(headers, IF_UNMODIFIED_SINCE);
@@ -56,12 +54,11 @@ impl HttpConditions {
         Ok(Self { matches, none_match, unmodified_since, modified_since })
     }
 
-    /// Whether there are any on tags.
     pub fn any(&self) -> bool {
         self.matches.is_some() || self.none_match.is_some()
     }
 
-    /// For GET and HEAD of a value that is there.
+    /// Evaluates the preconditions for a GET or HEAD of an existing value.
     pub fn of_read(&self, now: ValueVersion) -> ConditionVerdict {
         let tag = etag(now);
         if self.matches.as_ref().is_some_and(|tags| !tags.strong(&tag)) {
@@ -73,8 +70,8 @@ impl HttpConditions {
         }
     }
 
-    /// For GET and HEAD of a file, which was modified at this time, in nanoseconds since 1970. A condition on tags
-    /// overrides the corresponding one on dates.
+    /// Evaluates the preconditions for a GET or HEAD of a file. `modified` is in Unix nanoseconds.
+    /// An entity tag condition overrides the corresponding date condition.
     pub fn of_dated_read(&self, now: ValueVersion, modified: u64) -> ConditionVerdict {
         let seconds = modified / 1_000_000_000;
         if self.matches.is_none() && self.unmodified_since.is_some_and(|since| seconds > since) {
@@ -89,7 +86,7 @@ impl HttpConditions {
         }
     }
 
-    /// For a change of a file, a directory or a link.
+    /// The condition for changing a file, directory or link.
     pub fn of_entry(&self) -> EntryCondition {
         EntryCondition {
             matches: self.matches.as_ref().map(|tags| tags.versions(false)),
@@ -98,8 +95,8 @@ impl HttpConditions {
         }
     }
 
-    /// For a change of what is there now: what must still be there when it is done; `None` when
-    /// they fail already.
+    /// Evaluates the preconditions for a write against the current version. Returns the condition
+    /// that must still hold when the write is applied, or `None` if they already fail.
     pub fn of_write(&self, now: Option<ValueVersion>) -> Option<WriteCondition> {
         let tag = now.map(etag);
         if let Some(tags) = &self.matches {
@@ -122,7 +119,7 @@ impl HttpConditions {
 }
 
 impl EntityTags {
-    /// The versions of files that these tags name. A tag that no node could have sent names none.
+    /// The file versions that these tags identify. Tags that no node could have issued are skipped.
     fn versions(&self, allows_weak: bool) -> VersionSet {
         let Self::These(tags) = self else { return VersionSet::Any };
         let version = |tag: &str| {
@@ -150,19 +147,18 @@ impl EntityTags {
     }
 }
 
-/// What of a value is sent.
+/// The part of a value that a response contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SentRange {
-    /// All of it: 200.
+    /// 200.
     Whole,
     /// 206.
     Some(ByteExtent),
-    /// Nothing of the range is there: 416.
+    /// 416.
     Outside,
 }
 
-/// The part that a GET asks for. Several ranges at once are not offered: then it is the whole, as
-/// with a `Range` that cannot be read.
+/// Evaluates `Range` and `If-Range`. A malformed range, or multiple ranges, select the whole value.
 pub fn part(headers: &HeaderMap, now: ValueVersion, len: u64) -> SentRange {
     let Some(range) = headers.get(RANGE).and_then(|range| range.to_str().ok()) else {
         return SentRange::Whole;
@@ -193,13 +189,14 @@ fn inside(from: u64, to: u64, len: u64, count: u64) -> SentRange {
     }
 }
 
-/// A number of any length: what is larger than any value is as good as the largest.
+/// Parses a decimal number, saturating on overflow.
 fn number(digits: &str) -> Option<u64> {
     let all = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
     all.then(|| digits.parse().unwrap_or(u64::MAX))
 }
 
-/// The date of a header, in seconds since 1970. Anything but one valid date is ignored, as the RFC requires.
+/// Parses a date header into Unix seconds. Anything but one valid date is ignored, as the RFC
+/// requires.
 fn date(headers: &HeaderMap, name: HeaderName) -> Option<u64> {
     let mut values = headers.get_all(name).iter();
     let (Some(value), None) = (values.next(), values.next()) else { return None };
@@ -209,7 +206,10 @@ fn date(headers: &HeaderMap, name: HeaderName) -> Option<u64> {
 
 fn tags(headers: &HeaderMap, name: HeaderName) -> Result<Option<EntityTags>, ApiError> {
     let wrong = || {
-        let detail = format!("header {name}: use * or tags in quotes, as in \"1a-2b\", \"1a-2c\"");
+        let detail = format!(
+            "invalid {name} header: expected * or quoted entity tags, such as \"1a-2b\", \
+             \"1a-2c\""
+        );
         ApiError::invalid(detail)
     };
     let mut found = Vec::new();
@@ -223,13 +223,14 @@ fn tags(headers: &HeaderMap, name: HeaderName) -> Result<Option<EntityTags>, Api
             return Ok(Some(EntityTags::Any));
         }
         loop {
-            // Empty elements count for nothing.
+            // Empty list elements are ignored.
             rest = rest.trim_start_matches([',', ' ', '\t']);
             if rest.is_empty() {
                 break;
             }
             if found.len() == MAX_TAGS {
-                let detail = format!("header {name}: at most {MAX_TAGS} tags are allowed");
+                let detail =
+                    format!("invalid {name} header: at most {MAX_TAGS} entity tags are allowed");
                 return Err(ApiError::invalid(detail));
             }
             let weak = rest.starts_with("W/");

@@ -1,8 +1,8 @@
-//! Values of the state: `/v1/state`, and what is known of locks and shards.
+//! State values, locks and shards: `/v1/state`, `/v1/locks`, `/v1/shards`.
 //!
-//! A value goes through piece by piece, in and out: a body counts to the budget of all bodies with
-//! what is in memory of it, and must keep the pace of [`body`](super::body). A GET sends one
-//! version; a PUT is seen as a whole or not at all.
+//! Values are streamed in fragments in both directions. Only the fragments in memory are charged to
+//! the body budget, and the client must keep up the minimum transfer rate of [`body`](super::body).
+//! A GET returns a single version, and a PUT is atomic.
 
 pub(super) mod asked;
 pub(super) mod conditions;
@@ -46,30 +46,27 @@ use crate::wire::state::{
     WriteCondition,
 };
 
-/// Longest time for a list of all shards.
+/// Timeout for listing values across all shards.
 const LIST: Duration = Duration::from_secs(15);
-/// Longest wait for what other nodes say of their copies.
+/// Timeout for other nodes to report their cached values.
 const COPIES: Duration = Duration::from_secs(3);
-/// Pause after which staged bytes are kept alive while a client sends nothing.
+/// How often staged data is kept alive while the client sends nothing.
 const KEEP: Duration = Duration::from_secs(20);
-/// Longest time for the tables of locks and shards.
+/// Timeout for reading the lock table or the shard table.
 const LOCKS: Duration = Duration::from_secs(5);
-/// Values that are removed with their user: listed in one page, and removed at once.
+/// The page size for listing the values of a removed user.
 const PAGE: u32 = 1_000;
 const AT_ONCE: usize = 64;
-/// Longest time for all of them.
+/// Timeout for deleting all values of a removed user.
 const REMOVE: Duration = Duration::from_secs(60);
-/// How often a GET begins anew because the value changed under it.
+/// How often a GET is attempted if the value keeps changing concurrently.
 const TRIES: usize = 8;
 
-/// What the routes of this file have.
+/// The state that these routes need.
 #[derive(Clone)]
 pub struct ValueRoutes {
-    /// Reads and writes.
     pub global: Arc<dyn GlobalTier>,
-    /// Lists and tables.
     pub overview: Arc<dyn StateOverview>,
-    /// Memory for bodies.
     pub budget: BodyBudget,
 }
 
@@ -82,7 +79,7 @@ impl FromRef<Arc<GatewayState>> for ValueRoutes {
     }
 }
 
-/// `GET /v1/state/{user}`: the user's values.
+/// `GET /v1/state/{user}`: lists a user's values.
 pub async fn list(
     State(values): State<ValueRoutes>,
     ValuesPath(user): ValuesPath,
@@ -93,14 +90,15 @@ pub async fn list(
     let after = after.map(|key| StateKey { user: user.clone(), key });
     let list = ListValues { user, prefix, after, most };
     let listed = values.overview.list(list, Instant::now() + LIST).await;
-    let listed = listed.map_err(|error| told(error, "the list"))?;
+    let listed = listed.map_err(|error| told(error, "failed to list values"))?;
     let full = listed.len() >= usize::try_from(most).unwrap_or(usize::MAX);
     let next = listed.last().filter(|_| full).map(|last| last.key.key.clone());
     let values = listed.iter().map(ValueView::listed).collect();
     state::json(StatusCode::OK, &ValuesView { values, next })
 }
 
-/// `GET /v1/state/{user}/{*key}`, and HEAD: the bytes, or a range of them; `?info` tells about it.
+/// `GET` and `HEAD /v1/state/{user}/{*key}`: returns a value or a range of it. With `?info`,
+/// returns its metadata instead.
 pub async fn get(
     State(values): State<ValueRoutes>,
     principal: RequestPrincipal,
@@ -125,7 +123,7 @@ pub async fn get(
             },
             ConditionVerdict::NotModified => {
                 let mut answer = bare(StatusCode::NOT_MODIFIED, now);
-                // That of the value, which is not sent.
+                // The length of the value, although it is not sent.
                 answer.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(len));
                 return Ok(answer);
             }
@@ -139,7 +137,7 @@ pub async fn get(
         if method == Method::HEAD || range.len == 0 {
             return Ok(head(now, part, len, Body::empty()));
         }
-        // Taken before there are bytes to hold.
+        // Reserve the memory before reading.
         let share = values.budget.of(&principal.name).share(outgoing::held(range.len))?;
         let first = door.first(range).await.map_err(told)?;
         if first.version == now {
@@ -151,8 +149,8 @@ pub async fn get(
     Err(told(StateError::Refused(OpRefusal::Again)))
 }
 
-/// `PUT /v1/state/{user}/{*key}`: the body is the value from then on; with `?offset=` it is written
-/// into the value, from there on.
+/// `PUT /v1/state/{user}/{*key}`: replaces the value with the body. With `?offset=`, writes the
+/// body into the existing value at that offset.
 pub async fn put(
     State(values): State<ValueRoutes>,
     principal: RequestPrincipal,
@@ -167,7 +165,7 @@ pub async fn put(
     check_len(start, len)?;
     if len > MAX_STAGED {
         let detail = format!(
-            "one request writes at most {}: write the rest behind it with ?offset=N",
+            "a request can write at most {}; write the rest with ?offset=N",
             format_size(MAX_STAGED)
         );
         return Err(ApiError::new(Errno::TooBig, detail));
@@ -184,7 +182,7 @@ pub async fn put(
         let held = loop {
             match tokio::time::timeout(KEEP, next.as_mut()).await {
                 Ok(next) => break next?,
-                // The client has its time; what came before waits for it.
+                // The client is slow but within its deadline, so the staged data must not expire.
                 Err(_) => writer.keep().await.map_err(told)?,
             }
         };
@@ -226,10 +224,11 @@ pub async fn delete(
     state::json(StatusCode::OK, &DeletedView { deleted: door.key().to_string() })
 }
 
-/// Removes all values of a user that is none any more: the next of this name is another one.
+/// Deletes all values of a removed user, so that a later user of the same name does not inherit
+/// them.
 pub async fn remove_all(values: &ValueRoutes, user: &Name) -> Result<(), ApiError> {
     let gone = async {
-        // Those of its files go last: lists do not show them.
+        // The values that store files are hidden from normal listings, and are deleted last.
         let mut prefixes = vec![FILES.to_string(), String::new()];
         loop {
             let Some(prefix) = prefixes.last().cloned() else { return Ok(()) };
@@ -250,18 +249,18 @@ pub async fn remove_all(values: &ValueRoutes, user: &Name) -> Result<(), ApiErro
             all.try_collect::<()>().await?;
         }
     };
-    let late = || StateError::Unavailable("it takes too long".into());
+    let late = || StateError::Unavailable("timed out".into());
     let gone = tokio::time::timeout(REMOVE, gone).await.unwrap_or_else(|_| Err(late()));
     gone.map_err(|error| {
         let detail = format!(
-            "{user} is no user any more, but not all of its values are removed ({error}): remove \
-             those that `faasm state ls {user}` shows"
+            "user {user} was removed, but some of its values remain ({error}); list them with \
+             `faasm state ls {user}` and remove them"
         );
         ApiError::new(error.errno(), detail)
     })
 }
 
-/// `GET /v1/locks`: the global locks on the caller's values, or on all for an admin.
+/// `GET /v1/locks`: lists the global locks on the caller's values, or all locks for an admin.
 pub async fn locks(
     State(values): State<ValueRoutes>,
     principal: RequestPrincipal,
@@ -271,16 +270,16 @@ pub async fn locks(
     user.as_ref().map_or(Ok(()), |user| principal.check(user))?;
     let user = user.as_ref().or(principal.only()).map(|user| user.as_str());
     let locks = values.overview.locks(Instant::now() + LOCKS).await;
-    let locks = locks.map_err(|error| told(error, "the list"))?;
+    let locks = locks.map_err(|error| told(error, "failed to list locks"))?;
     let locks = locks.iter().filter(|lock| user.is_none_or(|user| lock.key.user == user));
     state::json(StatusCode::OK, &LocksView { locks: locks.map(LockView::from).collect() })
 }
 
-/// `GET /v1/shards`: who holds which part of the state.
+/// `GET /v1/shards`: lists each shard's primary and replicas.
 pub async fn shards(State(values): State<ValueRoutes>, RawQuery(query): RawQuery) -> HandlerResult {
     request::nothing(query.as_deref())?;
     let shards = values.overview.shards(Instant::now() + LOCKS).await;
-    let shards = shards.map_err(|error| told(error, "the list"))?;
+    let shards = shards.map_err(|error| told(error, "failed to list shards"))?;
     let shards = shards.iter().map(|(id, shard)| ShardView::new(*id, shard)).collect();
     state::json(StatusCode::OK, &ShardsView { shards })
 }
@@ -303,21 +302,21 @@ async fn info(values: &ValueRoutes, key: StateKey) -> HandlerResult {
     state::json(StatusCode::OK, &InfoView::new(door.key(), &stat, shard, &copies, lock))
 }
 
-/// What must be there when a change is made. `inside`: it is for a value that is there.
+/// Converts HTTP preconditions into the condition that the write must satisfy when it is applied.
 fn only(
     conditions: &HttpConditions,
     now: Option<&ValueStat>,
     inside: bool,
     key: &StateKey,
 ) -> Result<WriteCondition, ApiError> {
-    // A condition does not count where the answer is no success without it.
+    // Preconditions are ignored if the request would fail without them (RFC 9110, 13.2.1).
     if inside && now.is_none() {
         return Err(missing(key));
     }
     conditions.of_write(now.map(|stat| stat.version)).ok_or_else(|| failed(key))
 }
 
-/// The answer with bytes of a value or a file.
+/// Builds a 200 or 206 response for a value or file of `len` bytes.
 pub(super) fn head(version: ValueVersion, part: SentRange, len: u64, body: Body) -> Response {
     let (status, sent) = match part {
         SentRange::Some(range) => (StatusCode::PARTIAL_CONTENT, range.len),
@@ -335,9 +334,9 @@ pub(super) fn head(version: ValueVersion, part: SentRange, len: u64, body: Body)
     response
 }
 
-/// The answer when nothing of a range is there.
+/// Builds a 416 response.
 pub(super) fn outside(version: ValueVersion, len: u64) -> Response {
-    let detail = format!("there are {len} bytes, and none of them is in the range");
+    let detail = format!("the requested range is outside the content, whose length is {len}");
     let error = ApiError::invalid(detail).with_status(StatusCode::RANGE_NOT_SATISFIABLE);
     let mut response = error.into_response();
     response.headers_mut().extend(text(CONTENT_RANGE, format!("bytes */{len}")));
@@ -345,7 +344,7 @@ pub(super) fn outside(version: ValueVersion, len: u64) -> Response {
     response
 }
 
-/// An answer without a body.
+/// Builds a response with an `ETag` and no body.
 pub(super) fn bare(status: StatusCode, version: ValueVersion) -> Response {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = status;
@@ -354,7 +353,6 @@ pub(super) fn bare(status: StatusCode, version: ValueVersion) -> Response {
     response
 }
 
-/// The header that names a version.
 pub(super) fn tag(version: ValueVersion) -> Option<(HeaderName, HeaderValue)> {
     text(ETAG, etag(version))
 }
@@ -367,48 +365,49 @@ fn check_len(at: u64, more: u64) -> Result<(), ApiError> {
     if at.saturating_add(more) <= MAX_VALUE {
         return Ok(());
     }
-    let detail = format!("a value has at most {}", format_size(MAX_VALUE));
+    let detail = format!("the value would exceed the maximum size of {}", format_size(MAX_VALUE));
     Err(ApiError::new(Errno::TooBig, detail))
 }
 
 fn missing(key: &StateKey) -> ApiError {
-    let detail = format!("there is no value {}; `faasm state ls {}` lists them", key, key.user);
+    let detail = format!("value {} not found; list values with `faasm state ls {}`", key, key.user);
     ApiError::new(Errno::NoEnt, detail)
 }
 
 fn failed(key: &StateKey) -> ApiError {
-    let detail = format!("{key} is not what If-Match or If-None-Match ask for: nothing was done");
+    let detail =
+        format!("the If-Match or If-None-Match precondition failed for {key}; nothing was changed");
     ApiError::new(Errno::Exist, detail).with_status(StatusCode::PRECONDITION_FAILED)
 }
 
-/// An answer of the state, as one of HTTP.
+/// Converts a state error into an HTTP error. `context` names the value or the operation.
 fn told(error: StateError, what: impl std::fmt::Display) -> ApiError {
     let code = error.errno();
     if let StateError::Unsure(why) = &error {
         let detail = format!(
-            "{what}: {why}; it may have been done, or be done when the nodes are back: look before you \
-             repeat it"
+            "{what}: {why}; the operation may have taken effect, or may still do so when the \
+             nodes recover; check before retrying"
         );
         return ApiError::new(Errno::TimedOut, detail);
     }
     let StateError::Refused(refusal) = error else {
-        // What passes by itself is more frequent by far than a node that is gone for good.
-        let hint = "most of its copies must be up, those that were written last among them: `faasm nodes` \
-                    shows which nodes are";
+        // Temporary outages are far more common than permanent losses, so the hint assumes one.
+        let hint = "a majority of the shard's replicas must be up, including the most recently written \
+             ones; check with `faasm nodes`";
         return ApiError::new(code, format!("{what}: {error}; {hint}"));
     };
     let detail = match refusal {
         OpRefusal::Missing => {
-            let detail = format!("there is no value {what}; `faasm state ls USER` lists them");
+            let detail = format!("value {what} not found; list values with `faasm state ls USER`");
             return ApiError::new(Errno::NoEnt, detail);
         }
         OpRefusal::Mismatch(_) => {
-            let detail = format!("{what} changed meanwhile: nothing was done");
+            let detail = format!("{what} was modified concurrently; this request changed nothing");
             let status = StatusCode::PRECONDITION_FAILED;
             return ApiError::new(code, detail).with_status(status);
         }
         OpRefusal::NoSpace => {
-            let detail = format!("{what}: the disks of the nodes that keep it are full");
+            let detail = format!("{what}: the disks of the nodes that store it are full");
             let status = StatusCode::INSUFFICIENT_STORAGE;
             return ApiError::new(Errno::Full, detail).with_status(status);
         }
@@ -417,9 +416,9 @@ fn told(error: StateError, what: impl std::fmt::Display) -> ApiError {
             return ApiError::new(code, detail).with_status(StatusCode::FORBIDDEN);
         }
         OpRefusal::Locked => {
-            format!("a call holds the global write lock on {what}; `faasm locks` shows which")
+            format!("a call holds the global write lock on {what}; find it with `faasm locks`")
         }
-        OpRefusal::Again => format!("{what} changed too often while it was read or written"),
+        OpRefusal::Again => format!("{what} kept changing during the request; retry"),
         OpRefusal::Invalid(why) | OpRefusal::Unavailable(why) => format!("{what}: {why}"),
         other => format!("{what}: {other:?}"),
     };

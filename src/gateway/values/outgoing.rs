@@ -1,5 +1,5 @@
-//! Bytes as the body of a response: in pieces, at the pace of its reader, but not slower than is
-//! allowed.
+//! Streams response bodies in fragments, with backpressure from the client and a minimum transfer
+//! rate.
 
 use std::future::ready;
 use std::io;
@@ -15,16 +15,16 @@ use crate::gateway::body::{BodyShare, earned};
 use crate::state::stream::{AHEAD, ValueDoor, ValuePiece};
 use crate::wire::state::{ByteExtent, MAX_PIECE};
 
-/// Most bytes of a range that are in memory at once.
+/// The maximum bytes buffered at once while a range of `len` bytes is sent.
 pub fn held(len: u64) -> usize {
     let most = AHEAD * MAX_PIECE;
     usize::try_from(len).unwrap_or(most).min(most)
 }
 
-/// The body that sends a range of a value, of which the first piece is here.
+/// Builds the body for a range of a value, given its first fragment.
 pub fn body(door: ValueDoor, range: ByteExtent, first: ValuePiece, share: BodyShare) -> Body {
     let done = first.bytes.len() as u64;
-    // Nothing is to come: no stream is needed.
+    // A single fragment needs no stream.
     if done >= range.len {
         return Body::from(charged(first.bytes, Arc::new(share)));
     }
@@ -35,8 +35,8 @@ pub fn body(door: ValueDoor, range: ByteExtent, first: ValuePiece, share: BodySh
     paced(stream::once(ready(Ok(first.bytes))).chain(rest).boxed(), share)
 }
 
-/// Bytes that keep a share of the budget. The connection holds on to the last piece after the body has ended, for as
-/// long as a slow client takes to read it.
+/// Bytes that keep their budget reservation alive. The connection holds the last fragment after the
+/// body has ended, until a slow client has read it.
 struct ChargedBytes {
     bytes: Bytes,
     _share: Arc<BodyShare>,
@@ -52,19 +52,19 @@ fn charged(bytes: Bytes, share: Arc<BodyShare>) -> Bytes {
     Bytes::from_owner(ChargedBytes { bytes, _share: share })
 }
 
-/// Pieces on their way to a reader.
 struct PacedBody {
     pieces: BoxStream<'static, io::Result<Bytes>>,
-    /// Its part of the budget, for as long as it is sent.
+    /// Held until the body has been sent.
     share: Arc<BodyShare>,
     sent: u64,
-    /// Time that the reader took for what was sent.
+    /// Total time spent waiting for the client.
     waited: Duration,
-    /// When the last piece was handed out.
+    /// When the last fragment was handed to the connection.
     handed: Option<Instant>,
 }
 
-/// The body that sends these pieces. It ends early if one of them fails, or if its reader is too slow.
+/// Builds a body from a stream of fragments. It is aborted if the stream fails or the client reads
+/// too slowly.
 pub fn paced(pieces: BoxStream<'static, io::Result<Bytes>>, share: BodyShare) -> Body {
     let (sent, waited, handed) = (0, Duration::ZERO, None);
     let sending = PacedBody { pieces, share: Arc::new(share), sent, waited, handed };
@@ -72,9 +72,9 @@ pub fn paced(pieces: BoxStream<'static, io::Result<Bytes>>, share: BodyShare) ->
         let mut sending = sending?;
         match sending.next().await? {
             Ok(piece) => Some((Ok(charged(piece, sending.share.clone())), Some(sending))),
-            // The connection ends here, short of the length that was told.
+            // The connection closes before the declared length is reached.
             Err(error) => {
-                tracing::warn!(%error, "a body was sent in part only");
+                tracing::warn!(%error, "response body aborted");
                 // The connection drops what it has buffered when it sees the error, so let it write that first.
                 tokio::task::yield_now().await;
                 Some((Err(error), None))
@@ -89,7 +89,10 @@ impl PacedBody {
             self.waited += handed.elapsed();
         }
         if self.waited > earned(self.sent) {
-            return Some(Err(io::Error::new(io::ErrorKind::TimedOut, "the reader is too slow")));
+            return Some(Err(io::Error::new(
+                io::ErrorKind::TimedOut,
+                "the client is reading too slowly",
+            )));
         }
         let piece = self.pieces.next().await?;
         if let Ok(piece) = &piece {

@@ -1,4 +1,4 @@
-//! The routes of values over an owner in memory, also as a user who wants another's.
+//! Tests the state routes against an in-memory primary, including isolation between users.
 
 use axum::Router;
 use http::header::{AUTHORIZATION, IF_MATCH, IF_NONE_MATCH, RANGE};
@@ -133,7 +133,6 @@ impl ValuesFixture {
     }
 }
 
-/// An answer.
 #[derive(Debug)]
 struct TestAnswer {
     status: u16,
