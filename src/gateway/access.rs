@@ -103,12 +103,12 @@ impl<S: Send + Sync> FromRequestParts<S> for AdminCaller {
 }
 
 /// The error for an unknown token on a node without a session.
-const UNKNOWN_YET: &str = "this node does not know the token, but may be out of date because it has no session with a \
-     majority of the cluster; retry, or use another node";
+const UNKNOWN_YET: &str = "this node does not know the token, but may be out of date because it \
+     has no session with a majority of the cluster; retry, or use another node";
 
 /// The error in open mode for a request with an untrusted `Host`.
-const FOREIGN_HOST: &str = "a request needs a token unless its Host header is localhost, a loopback \
-                            address or a name in the setting gateway.allowed_hosts";
+const FOREIGN_HOST: &str = "a request needs a token unless its Host header is localhost, \
+                            a loopback address or a name in the setting gateway.allowed_hosts";
 
 /// The result of authentication, stored in the request's extensions.
 #[derive(Debug, Clone)]
@@ -173,9 +173,9 @@ impl UserDirectory {
         }
     }
 
-    /// Whether the request is addressed to a name that nobody else controls. The owner of any other
-    /// name can serve a page under it and then point it at this machine (DNS rebinding); the browser
-    /// then treats the node as that page's origin, and sends no `Origin` with a GET.
+    /// Whether `Host` is a name that no third party controls. The owner of any other name can serve
+    /// a page under it and then point it at this machine (DNS rebinding); the browser then treats
+    /// the node as that page's origin, and sends no `Origin` with a GET.
     fn is_own_host(&self, headers: &HeaderMap) -> bool {
         let authority = host(headers).filter(|host| !host.contains('@'));
         authority.and_then(|host| host.parse::<Authority>().ok()).is_some_and(|authority| {

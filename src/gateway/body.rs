@@ -66,8 +66,8 @@ impl BodyBudget {
     fn take(&self, bytes: usize) -> Result<(), ApiError> {
         let own = self.own.as_ref().map_or(0, |own| own.used() as usize + bytes);
         if bytes > 0 && own > self.left().saturating_sub(bytes) {
-            let detail = "this user's requests in flight have reached the per-user memory limit for \
-                 bodies; read the pending responses, or retry when some requests have completed";
+            let detail = "this user has reached the per-user memory limit for bodies in flight; \
+                 read the pending responses, or retry when some requests have completed";
             return Err(ApiError::new(Errno::Quota, detail));
         }
         if !self.all.take(bytes as u64) {

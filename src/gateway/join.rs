@@ -283,8 +283,8 @@ async fn change(
 
 fn authority(membership: &MemberTable) -> Result<ClusterAuthority, ApiError> {
     membership.authority().cloned().ok_or_else(|| {
-        let detail = "nodes cannot join because the cluster has no CA signing key; the first node needs \
-             `ca-key.pem` next to its certificate when the cluster is created";
+        let detail = "nodes cannot join because the cluster has no CA signing key; the first \
+             node needs `ca-key.pem` next to its certificate when the cluster is created";
         ApiError::new(Errno::Unavailable, detail)
     })
 }

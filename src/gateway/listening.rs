@@ -3,8 +3,8 @@
 //! The kernel completes handshakes on its own and queues the connections until they are accepted.
 //! Closing the listener resets the queued ones, although their clients may have sent requests. A
 //! socket filter that drops SYN packets lets the server empty the queue before it closes the
-//! listener. A client whose SYN was dropped retransmits it after a second and gets "connection
-//! refused", without having sent a request.
+//! listener. A client whose SYN was dropped retransmits it after a second and gets
+//! "connection refused", without having sent a request.
 
 use std::io;
 use std::os::fd::AsRawFd;

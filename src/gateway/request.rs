@@ -28,7 +28,8 @@ const MAX_LIST: usize = 10_000;
 /// How far ahead a call may be scheduled: one year.
 const LATEST: u64 = 366 * 24 * 3_600_000;
 
-const ALLOWED: &str = "async, at, in, timeout, arg, env, policy, node, mpi, map_by, hosts, tag_output, stdin, stream, fail";
+const ALLOWED: &str = "async, at, in, timeout, arg, env, policy, node, mpi, map_by, hosts, \
+                       tag_output, stdin, stream, fail";
 
 /// A parsed invocation, without its input.
 #[derive(Debug)]
@@ -92,8 +93,8 @@ impl InvocationRequest {
             return Err(query::bad("at", "cannot be combined with stream or mpi"));
         }
         if fail_status && (detached || stream || due_ms.is_some()) {
-            let why = "cannot be combined with async, at, in or stream, which send the status before \
-                 the call completes";
+            let why = "cannot be combined with async, at, in or stream, which send the status \
+                 before the call completes";
             return Err(query::bad("fail", why));
         }
         Ok(Self { invoke, detached, stream, fail_status, due_ms })

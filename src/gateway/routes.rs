@@ -198,7 +198,7 @@ mod tests {
             let (name, quotas) = (Name::new("alice").unwrap(), UserQuotas::default());
             RequestPrincipal { name, role, quotas, since_ms: 0, token: None }
         });
-        let caller = known.ok_or_else(|| unauthorized("no token came"));
+        let caller = known.ok_or_else(|| unauthorized("the request has no token"));
         request.extensions_mut().insert(RequestCaller(caller));
         routed().oneshot(request).await.unwrap()
     }

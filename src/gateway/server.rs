@@ -223,7 +223,7 @@ impl ConnectionAcceptor {
         // Closing the listener would reset the connections in its accept queue. So block new
         // connections first, and then empty the queue.
         if let Err(error) = listening::keep_out_new(&listener) {
-            tracing::debug!(%error, "failed to block new connections; some may be reset at shutdown");
+            tracing::debug!(%error, "failed to block new connections; some may be reset");
         }
         let until = Instant::now() + HALF_OPEN;
         while let Ok(accepted) = tokio::time::timeout_at(until, listener.accept()).await {
@@ -448,8 +448,8 @@ fn given_up(is_read: bool) -> ApiError {
     if is_read {
         return ApiError::new(Errno::Unavailable, "this node is shutting down; use another node");
     }
-    let detail = "this node shut down before the request completed, so it may or may not have taken \
-         effect; use another node";
+    let detail = "this node shut down before the request completed, so it may or may not have \
+         taken effect; use another node";
     ApiError::new(Errno::HostLost, detail)
 }
 

@@ -90,7 +90,7 @@ pub async fn list(
     let after = after.map(|key| StateKey { user: user.clone(), key });
     let list = ListValues { user, prefix, after, most };
     let listed = values.overview.list(list, Instant::now() + LIST).await;
-    let listed = listed.map_err(|error| told(error, "failed to list values"))?;
+    let listed = listed.map_err(|error| told(error, "the list of values"))?;
     let full = listed.len() >= usize::try_from(most).unwrap_or(usize::MAX);
     let next = listed.last().filter(|_| full).map(|last| last.key.key.clone());
     let values = listed.iter().map(ValueView::listed).collect();
@@ -270,7 +270,7 @@ pub async fn locks(
     user.as_ref().map_or(Ok(()), |user| principal.check(user))?;
     let user = user.as_ref().or(principal.only()).map(|user| user.as_str());
     let locks = values.overview.locks(Instant::now() + LOCKS).await;
-    let locks = locks.map_err(|error| told(error, "failed to list locks"))?;
+    let locks = locks.map_err(|error| told(error, "the lock table"))?;
     let locks = locks.iter().filter(|lock| user.is_none_or(|user| lock.key.user == user));
     state::json(StatusCode::OK, &LocksView { locks: locks.map(LockView::from).collect() })
 }
@@ -279,7 +279,7 @@ pub async fn locks(
 pub async fn shards(State(values): State<ValueRoutes>, RawQuery(query): RawQuery) -> HandlerResult {
     request::nothing(query.as_deref())?;
     let shards = values.overview.shards(Instant::now() + LOCKS).await;
-    let shards = shards.map_err(|error| told(error, "failed to list shards"))?;
+    let shards = shards.map_err(|error| told(error, "the shard table"))?;
     let shards = shards.iter().map(|(id, shard)| ShardView::new(*id, shard)).collect();
     state::json(StatusCode::OK, &ShardsView { shards })
 }
@@ -380,7 +380,7 @@ fn failed(key: &StateKey) -> ApiError {
     ApiError::new(Errno::Exist, detail).with_status(StatusCode::PRECONDITION_FAILED)
 }
 
-/// Converts a state error into an HTTP error. `context` names the value or the operation.
+/// Converts a state error into an HTTP error. `context` names what was accessed.
 fn told(error: StateError, what: impl std::fmt::Display) -> ApiError {
     let code = error.errno();
     if let StateError::Unsure(why) = &error {
@@ -392,8 +392,8 @@ fn told(error: StateError, what: impl std::fmt::Display) -> ApiError {
     }
     let StateError::Refused(refusal) = error else {
         // Temporary outages are far more common than permanent losses, so the hint assumes one.
-        let hint = "a majority of the shard's replicas must be up, including the most recently written \
-             ones; check with `faasm nodes`";
+        let hint = "a majority of the shard's replicas must be up, including the most recently \
+             written ones; check with `faasm nodes`";
         return ApiError::new(code, format!("{what}: {error}; {hint}"));
     };
     let detail = match refusal {

@@ -75,7 +75,7 @@ pub fn paced(pieces: BoxStream<'static, io::Result<Bytes>>, share: BodyShare) ->
             // The connection closes before the declared length is reached.
             Err(error) => {
                 tracing::warn!(%error, "response body aborted");
-                // The connection drops what it has buffered when it sees the error, so let it write that first.
+                // Let the connection flush first: it drops its buffer when it sees the error.
                 tokio::task::yield_now().await;
                 Some((Err(error), None))
             }
