@@ -1,7 +1,8 @@
-//! What the actors of a node share: a supervisor that starts a child again when it failed.
+//! Actor utilities: a supervisor that restarts a failed child, and panic handling.
 //!
-//! Actors are local ractor actors. They are thin: they take a message, ask a pure part what to do,
-//! and do it. What must outlive a failure is kept outside of the actor, in the component's handle.
+//! Actors are local ractor actors and are thin shells: they pass each message to a pure state
+//! machine and perform its effects. State that must survive a failure lives in the component's
+//! handle.
 
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
@@ -9,18 +10,17 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 
-/// Pause before a failed child is started again: a child that fails at once must not spin.
+/// Keeps a child that fails immediately from restarting in a tight loop.
 const RESTART_PAUSE: Duration = Duration::from_millis(100);
 
-/// A supervisor of one child, made by a function that can make it again.
+/// Supervises one child, which it creates with a factory function.
 struct RestartSupervisor<F> {
     make: F,
 }
 
-/// What the supervisor is told.
 #[derive(Debug)]
 pub enum RestartMessage {
-    /// Start the child (again).
+    /// Starts or restarts the child.
     Start,
 }
 
@@ -29,14 +29,14 @@ pub enum RestartMessage {
 pub struct Supervised(ActorRef<RestartMessage>);
 
 impl Supervised {
-    /// Stops the actor and its supervisor, soon.
+    /// Asks the actor and its supervisor to stop, without waiting for them.
     pub fn stop(&self) {
         self.0.stop_children(None);
         self.0.stop(None);
     }
 }
 
-/// Starts `make`'s actor under a supervisor that starts it again when it fails.
+/// Spawns an actor from a factory, under a supervisor that restarts it when it fails.
 pub async fn keep<A, F>(make: F) -> Result<Supervised, ractor::SpawnErr>
 where
     A: Actor<Arguments = ()>,
@@ -81,7 +81,7 @@ where
         (): &mut (),
     ) -> Result<(), ActorProcessingErr> {
         if let SupervisionEvent::ActorFailed(who, error) = event {
-            tracing::error!(actor = ?who.get_id(), %error, "an actor failed and is started again");
+            tracing::error!(actor = ?who.get_id(), %error, "an actor failed; restarting it");
             me.send_after(RESTART_PAUSE, || RestartMessage::Start);
         }
         Ok(())
@@ -94,7 +94,7 @@ pub async fn catch_panic<T>(work: impl Future<Output = T>) -> Result<T, String> 
     AssertUnwindSafe(work).catch_unwind().await.map_err(|panic| panic_text(&*panic))
 }
 
-/// What a panic said.
+/// Extracts the message from a panic payload.
 pub fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned())
@@ -110,7 +110,7 @@ mod tests {
 
     use super::*;
 
-    /// Fails in its first life, tells of every start.
+    /// Panics after its first start, and reports every start.
     struct FragileActor {
         starts: Arc<AtomicUsize>,
         started: Arc<Notify>,

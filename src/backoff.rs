@@ -1,8 +1,8 @@
-//! Pauses between attempts: each is twice as long as the one before, up to a limit.
+//! Exponential backoff between retries.
 
 use std::time::Duration;
 
-/// The pauses of one task that tries again and again.
+/// A sequence of delays that double up to a limit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Backoff {
     first: Duration,
@@ -11,25 +11,23 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Pauses from `first` to `longest`.
     pub fn new(first: Duration, longest: Duration) -> Self {
         Self { first, longest, next: first }
     }
 
-    /// The next pause.
     pub fn pause(&mut self) -> Duration {
         let pause = self.next;
         self.next = (pause * 2).min(self.longest);
         pause
     }
 
-    /// The next pause, of which `jitter` (a random number from 0 to 1) leaves between half and the
-    /// whole, so that nodes that lost the same peer do not call it at the same moment.
+    /// Returns the next delay, scaled to between 50% and 100% by `jitter` (a random number from 0
+    /// to 1), so that nodes that lost the same peer do not reconnect simultaneously.
     pub fn pause_with(&mut self, jitter: f64) -> Duration {
         self.pause().mul_f64(0.5 + 0.5 * jitter.clamp(0.0, 1.0))
     }
 
-    /// Starts with the shortest pause again, after a success.
+    /// Returns to the initial delay, after a success.
     pub fn reset(&mut self) {
         self.next = self.first;
     }

@@ -1,39 +1,36 @@
-//! Limits on bytes that many hold together.
+//! Byte budgets: limits on the total that many holders may reserve.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A limit on bytes, and how many are taken.
+/// A byte limit and the amount reserved against it.
 #[derive(Debug)]
 pub struct ByteBudget {
     limit: u64,
     used: AtomicU64,
-    /// What is taken here is taken there too.
+    /// Every reservation is also charged to this budget.
     above: Option<Arc<Self>>,
 }
 
 impl ByteBudget {
-    /// A budget of this many bytes.
     pub fn new(limit: u64) -> Arc<Self> {
         Arc::new(Self { limit, used: AtomicU64::new(0), above: None })
     }
 
-    /// A part of another budget: of this many bytes at most.
+    /// Creates a child budget with its own limit.
     pub fn within(above: &Arc<Self>, limit: u64) -> Arc<Self> {
         Arc::new(Self { limit, used: AtomicU64::new(0), above: Some(above.clone()) })
     }
 
-    /// Bytes there are in all.
     pub fn limit(&self) -> u64 {
         self.limit
     }
 
-    /// Bytes taken.
     pub fn used(&self) -> u64 {
         self.used.load(Ordering::Relaxed)
     }
 
-    /// Takes bytes; `false` when there are not so many.
+    /// Reserves bytes. Returns `false` if that would exceed this budget or an ancestor.
     pub fn take(&self, bytes: u64) -> bool {
         self.take_within(bytes, self.limit)
     }
@@ -52,17 +49,17 @@ impl ByteBudget {
         false
     }
 
-    /// Takes bytes until the share is dropped; `None` when there are not so many.
+    /// Reserves bytes until the returned guard is dropped. Returns `None` if they do not fit.
     pub fn share(self: &Arc<Self>, bytes: u64) -> Option<ByteShare> {
         self.share_within(bytes, self.limit)
     }
 
-    /// The same, with a limit of this request's own.
+    /// Like [`Self::share`], but checks against `limit` instead of this budget's own limit.
     pub fn share_within(self: &Arc<Self>, bytes: u64, limit: u64) -> Option<ByteShare> {
         self.take_within(bytes, limit).then(|| ByteShare { budget: self.clone(), bytes })
     }
 
-    /// Returns bytes that were taken.
+    /// Releases reserved bytes.
     pub fn give(&self, bytes: u64) {
         self.used.fetch_sub(bytes, Ordering::Relaxed);
         if let Some(above) = &self.above {
@@ -71,7 +68,7 @@ impl ByteBudget {
     }
 }
 
-/// Bytes of a budget; dropping it returns them.
+/// A reservation that is released on drop.
 #[derive(Debug)]
 pub struct ByteShare {
     budget: Arc<ByteBudget>,
@@ -105,7 +102,11 @@ mod tests {
         let part = ByteBudget::within(&whole, 7);
         assert!(!part.take(8) && part.take(6) && whole.take(3));
         assert!(!part.take(2));
-        assert_eq!((part.used(), whole.used()), (6, 9), "what was refused is not taken");
+        assert_eq!(
+            (part.used(), whole.used()),
+            (6, 9),
+            "a rejected reservation should not be charged"
+        );
         part.give(6);
         assert_eq!((part.used(), whole.used()), (0, 3));
     }

@@ -1,10 +1,11 @@
-//! The time by which calls and placement decide. It is tokio's, which a test can make virtual; in a
-//! running node it is the system's monotonic clock. No decision reads the wall clock: it jumps. That one is for
-//! people, records and certificates.
+//! Monotonic and wall-clock time.
+//!
+//! Calls and placement use tokio's monotonic clock, which tests can virtualize. The wall clock can
+//! jump, so it is only for display, records and certificates.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// Now.
+/// The current monotonic time.
 pub fn now() -> Instant {
     let now = tokio::time::Instant::now().into_std();
     #[cfg(test)]
@@ -12,19 +13,19 @@ pub fn now() -> Instant {
     now
 }
 
-/// Time left until `deadline`; zero when it passed.
+/// The time remaining until `deadline`, or zero if it has passed.
 pub fn left(deadline: Instant) -> Duration {
     deadline.saturating_duration_since(now())
 }
 
-/// When a moment of this clock comes, for tokio's timers.
+/// Converts an instant of this clock for use with tokio's timers.
 pub fn at(moment: Instant) -> tokio::time::Instant {
     #[cfg(test)]
     let moment = skew::in_truth(moment);
     moment.into()
 }
 
-/// Time since 1970 by the wall clock; zero when that is set to before.
+/// Wall-clock time since the Unix epoch, or zero if the clock is set earlier.
 pub fn since_1970() -> Duration {
     #[cfg(test)]
     if let Some(micros) = skew::micros() {
@@ -48,13 +49,13 @@ pub fn now_ns() -> u64 {
     u64::try_from(since_1970().as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Clocks of simulated nodes that run faster or slower than time.
+/// Clock drift for simulated nodes.
 #[cfg(test)]
 pub mod skew {
     use std::cell::Cell;
     use std::time::{Duration, Instant};
 
-    /// A clock: when it was right, and how fast it runs, in percent.
+    /// The instant at which a clock was correct, and its rate in percent.
     #[derive(Debug, Clone, Copy)]
     pub struct ClockSkew(pub Instant, pub u32);
 
@@ -62,13 +63,13 @@ pub mod skew {
         static CURRENT: Cell<Option<ClockSkew>> = const { Cell::new(None) };
     }
 
-    /// Does something by this clock.
+    /// Runs a closure with this clock as the current one.
     pub fn with<T>(skew: ClockSkew, act: impl FnOnce() -> T) -> T {
         let _before = SkewGuard(CURRENT.replace(Some(skew)));
         act()
     }
 
-    /// Puts the clock back, also when what was done by another one panicked.
+    /// Restores the previous clock, even after a panic.
     struct SkewGuard(Option<ClockSkew>);
 
     impl Drop for SkewGuard {
@@ -77,18 +78,18 @@ pub mod skew {
         }
     }
 
-    /// What the clock of whoever acts shows.
+    /// Converts real time to the current node's time.
     pub fn by_node(now: Instant) -> Instant {
         CURRENT.get().map_or(now, |ClockSkew(zero, rate)| zero + scale(now - zero, rate, 100))
     }
 
-    /// Microseconds that the clock of whoever acts has shown since it was right, if it is simulated.
+    /// The microseconds that the current node's clock has counted, if it is simulated.
     pub fn micros() -> Option<u64> {
         let ClockSkew(zero, _) = CURRENT.get()?;
         u64::try_from((super::now() - zero).as_micros()).ok()
     }
 
-    /// When the clock of whoever acts shows this.
+    /// Converts the current node's time to real time.
     pub fn in_truth(shown: Instant) -> Instant {
         CURRENT.get().map_or(shown, |ClockSkew(zero, rate)| zero + scale(shown - zero, 100, rate))
     }

@@ -1,18 +1,17 @@
-//! The error codes of the host interface, as `faasm.h` lists them. Values are fixed for ever:
-//! compiled guests carry them.
+//! The error codes of the host interface, as listed in `faasm.h`. The values never change, because
+//! they are compiled into guests.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
 macro_rules! codes {
     ($($(#[$doc:meta])* $name:ident = $value:literal, $text:literal;)*) => {
-        /// What went wrong, as a guest, the HTTP API and the CLI see it.
+        /// An error code, as seen by guests, the HTTP API and the CLI.
         #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Hash, Debug)]
         #[rkyv(derive(PartialEq, Eq, Debug))]
         #[repr(u8)]
         pub enum Errno { $($(#[$doc])* $name = $value,)* }
 
         impl Errno {
-            /// Every code.
             pub const ALL: &'static [Errno] = &[$(Errno::$name),*];
 
             /// The name in `faasm.h`, as in `FAASM_ENOENT`.
@@ -24,15 +23,15 @@ macro_rules! codes {
 }
 
 codes! {
-    /// An argument is not allowed.
+    /// Invalid argument.
     Inval = 1, "FAASM_EINVAL";
-    /// There is no such thing.
+    /// Not found.
     NoEnt = 2, "FAASM_ENOENT";
-    /// It exists already.
+    /// Already exists.
     Exist = 3, "FAASM_EEXIST";
-    /// No memory.
+    /// Out of memory.
     NoMem = 4, "FAASM_ENOMEM";
-    /// No node has room.
+    /// No node has capacity.
     Full = 5, "FAASM_EFULL";
     /// The deadline passed.
     TimedOut = 6, "FAASM_ETIMEDOUT";
@@ -44,27 +43,27 @@ codes! {
     Failed = 9, "FAASM_EFAILED";
     /// A limit of the function was exceeded.
     Limit = 10, "FAASM_ELIMIT";
-    /// The user's quota is used up.
+    /// The user's quota is exhausted.
     Quota = 11, "FAASM_EQUOTA";
-    /// Not allowed.
+    /// Permission denied.
     Perm = 12, "FAASM_EPERM";
-    /// Somebody else holds the lock.
+    /// The lock is held by another owner.
     Locked = 13, "FAASM_ELOCKED";
     /// The lock was lost.
     LockLost = 14, "FAASM_ELOCKLOST";
     /// Waiting would be a deadlock.
     DeadLk = 15, "FAASM_EDEADLK";
-    /// The value was deleted and made anew.
+    /// The value was deleted and recreated.
     Stale = 16, "FAASM_ESTALE";
     /// Try again.
     Again = 17, "FAASM_EAGAIN";
     /// Too large.
     TooBig = 18, "FAASM_ETOOBIG";
-    /// No quorum, or the service cannot be reached.
+    /// There is no quorum, or the service is unreachable.
     Unavailable = 19, "FAASM_EUNAVAILABLE";
-    /// Input or output failed.
+    /// I/O error.
     Io = 20, "FAASM_EIO";
-    /// Not offered here.
+    /// Not supported.
     NoSys = 21, "FAASM_ENOSYS";
 }
 
@@ -81,21 +80,21 @@ impl std::fmt::Display for Errno {
     }
 }
 
-/// Why a call ended without a result of its own: a code and the detail that its record keeps.
+/// The reason why a call failed without returning a result.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{code}: {detail}")]
 pub struct CallError {
     /// The class of the failure.
     pub code: Errno,
-    /// What happened and what to do, at most [`CallError::MAX_DETAIL`] bytes.
+    /// The cause and the remedy, in at most [`CallError::MAX_DETAIL`] bytes.
     pub detail: String,
 }
 
 impl CallError {
-    /// Longest detail kept, in bytes; a guest's trap message can be longer.
+    /// The maximum length of a detail in bytes. A guest's trap message can be longer.
     pub const MAX_DETAIL: usize = 4096;
 
-    /// Takes the code and a detail, cut to [`CallError::MAX_DETAIL`].
+    /// Truncates the detail to [`CallError::MAX_DETAIL`].
     pub fn new(code: Errno, detail: impl Into<String>) -> Self {
         let mut detail = detail.into();
         if detail.len() > Self::MAX_DETAIL {

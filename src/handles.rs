@@ -1,4 +1,4 @@
-//! The components of a running node, as the gateway asks them: `node` starts them.
+//! Handles to the components of a running node, which `node` starts and the gateway uses.
 
 use std::sync::Arc;
 
@@ -19,42 +19,30 @@ use crate::state::{State, StateTrees};
 /// The handles of a running node. Cheap to clone.
 #[derive(Clone)]
 pub struct NodeHandles {
-    /// The cluster's name, for people.
+    /// The cluster's display name.
     pub cluster: Arc<str>,
-    /// This node.
     pub node: NodeId,
-    /// Which of its lives.
     pub incarnation: Incarnation,
-    /// Connections.
     pub net: Net,
-    /// Consensus.
     pub consensus: Consensus,
-    /// Blobs.
     pub blobs: Blobs,
-    /// Functions.
     pub functions: Functions,
-    /// Placement.
     pub scheduler: Scheduler,
-    /// State.
     pub state: State,
-    /// Trees of files.
     pub files: Arc<StateTrees>,
-    /// Spans and usage.
     pub monitor: Monitor,
-    /// Whether the state here has caught up.
+    /// Tracks whether this node's shard replicas have caught up.
     pub catch_up: Arc<CatchUpWatch>,
-    /// What runs.
+    /// The calls that are queued or running on this node.
     pub calls: Arc<Calls>,
-    /// MPI jobs.
     pub jobs: Arc<Jobs>,
-    /// What became of calls.
+    /// The records and results of calls.
     pub records: Arc<Records>,
-    /// Makes root calls.
+    /// Starts root calls.
     pub invoker: Arc<Invoker>,
 }
 
 impl NodeHandles {
-    /// Calls, jobs and records together.
     pub fn call_service(&self) -> CallService {
         let Self { calls, jobs, records, invoker, .. } = self.clone();
         CallService { calls, jobs, records, invoker }

@@ -1,4 +1,4 @@
-//! Identifiers. Each is a type of its own, so that one cannot be passed for another, with a short
+//! Identifiers. Each has its own type, so that they cannot be confused, and a short
 //! [`Display`](std::fmt::Display) form for logs and tables.
 
 use std::fmt;
@@ -7,10 +7,12 @@ use std::sync::Arc;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// Longest user or function name, in bytes. Names become path segments and metric labels.
+/// The maximum length of a user or function name in bytes. Names become path segments and metric
+/// labels.
 pub const MAX_NAME_LEN: usize = 64;
 
-/// A node's number, given once at its first join and kept on disk. Also its Raft id, so never 0.
+/// Assigned when a node first joins, and stored on disk. It is also the node's Raft id, so it is
+/// never 0.
 #[derive(
     Archive,
     Serialize,
@@ -38,7 +40,7 @@ impl fmt::Display for NodeId {
 impl FromStr for NodeId {
     type Err = IdError;
 
-    /// Reads `n3`, `N3` or `3`.
+    /// Parses `n3`, `N3` or `3`.
     fn from_str(s: &str) -> Result<Self, IdError> {
         let s = s.trim();
         match s.strip_prefix(['n', 'N']).unwrap_or(s).parse::<u64>() {
@@ -48,8 +50,7 @@ impl FromStr for NodeId {
     }
 }
 
-/// How often a node has started; grows at every start, so that a restarted node is not taken for
-/// the process that died.
+/// Incremented at every start of a node, so that peers can detect a restart.
 #[derive(
     Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug,
 )]
@@ -62,13 +63,12 @@ impl fmt::Display for Incarnation {
     }
 }
 
-/// The cluster a node belongs to; drawn at random when the cluster is made.
+/// Chosen at random when a cluster is created.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[rkyv(derive(PartialEq, Eq, Debug))]
 pub struct ClusterId(pub u128);
 
 impl ClusterId {
-    /// Draws a new one.
     pub fn random() -> Self {
         Self(rand::random())
     }
@@ -88,7 +88,7 @@ impl FromStr for ClusterId {
     }
 }
 
-/// A call, across the cluster. Random, so it says nothing of where the call runs.
+/// Identifies a call across the cluster. It is random, and does not encode where the call runs.
 #[derive(
     Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug,
 )]
@@ -96,7 +96,6 @@ impl FromStr for ClusterId {
 pub struct CallId(pub u128);
 
 impl CallId {
-    /// Draws a new one.
     pub fn random() -> Self {
         Self(rand::random())
     }
@@ -116,7 +115,7 @@ impl FromStr for CallId {
     }
 }
 
-/// Which try at a call this is; only the result of the current one is taken.
+/// Identifies one attempt at a call. Only the result of the current attempt is accepted.
 #[derive(
     Archive,
     Serialize,
@@ -135,15 +134,17 @@ impl FromStr for CallId {
 pub struct Attempt(pub u32);
 
 impl Attempt {
-    /// Bits that count the tries; those above count the homes of an accepted call.
+    /// The low bits count retries; the high bits hold the fencing token of a durable call's
+    /// coordinator.
     const TRIES: u32 = 8;
 
-    /// The first attempt of a call in this term of its home, after so many tries.
+    /// The first attempt under a coordinator with this fencing token, given the number of earlier
+    /// attempts.
     pub fn first_of(term: u32, tries: u32) -> Self {
         Self((term.saturating_sub(1) << Self::TRIES) | (tries & ((1 << Self::TRIES) - 1)))
     }
 
-    /// Tries before this one.
+    /// The number of earlier attempts.
     pub fn tries(self) -> u32 {
         self.0 & ((1 << Self::TRIES) - 1)
     }
@@ -157,7 +158,6 @@ impl Attempt {
 pub struct BlobHash(pub [u8; 32]);
 
 impl BlobHash {
-    /// The hash of these bytes.
     pub fn of(bytes: &[u8]) -> Self {
         Self(*blake3::hash(bytes).as_bytes())
     }
@@ -192,7 +192,7 @@ impl FromStr for BlobHash {
 pub struct Name(Arc<str>);
 
 impl Name {
-    /// Checks and takes a name.
+    /// Validates a name.
     pub fn new(s: &str) -> Result<Self, IdError> {
         let allowed = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-' | b'.');
         let fits = (1..=MAX_NAME_LEN).contains(&s.len());
@@ -203,7 +203,7 @@ impl Name {
         }
     }
 
-    /// Checks the user in `USER/…`, where people also put the path of a file.
+    /// Validates the user in `USER/…`, with a specific error if the text looks like a local path.
     pub fn of_owner(s: &str) -> Result<Self, IdError> {
         match s.split_once('/') {
             Some(("" | "." | "..", _)) => {
@@ -214,7 +214,6 @@ impl Name {
         }
     }
 
-    /// The name as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -235,14 +234,12 @@ impl fmt::Display for Name {
 /// A function of a user, written `user/name`.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub struct FunctionKey {
-    /// Who uploaded it.
     pub user: Name,
-    /// What it is called.
     pub name: Name,
 }
 
 impl FunctionKey {
-    /// Checks both parts.
+    /// Validates both names.
     pub fn new(user: &str, name: &str) -> Result<Self, IdError> {
         Ok(Self { user: Name::new(user)?, name: Name::new(name)? })
     }
@@ -264,31 +261,25 @@ impl FromStr for FunctionKey {
     }
 }
 
-/// Text that is not the id it should be.
+/// An identifier that could not be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum IdError {
-    /// Not a node id.
-    #[error("`{0}` is no node id: use a number from 1, as in n3 or 3")]
+    #[error("invalid node id `{0}`: expected a positive number, as in n3 or 3")]
     Node(String),
-    /// Not a cluster id.
-    #[error("`{0}` is no cluster id: use 32 hexadecimal digits")]
+    #[error("invalid cluster id `{0}`: expected 32 hexadecimal digits")]
     Cluster(String),
-    /// Not a call id.
-    #[error("`{0}` is no call id: use the 32 hexadecimal digits that invoke printed")]
+    #[error("invalid call id `{0}`: expected the 32 hexadecimal digits that invoke printed")]
     Call(String),
-    /// Not a blob hash.
-    #[error("`{0}` is no blob hash: use 64 hexadecimal digits")]
+    #[error("invalid blob hash `{0}`: expected 64 hexadecimal digits")]
     Blob(String),
-    /// Not a user or function name.
-    #[error("`{0}` is no name: use 1 to 64 of a-z A-Z 0-9 _ - . and no dot in front")]
-    Name(String),
-    /// A path instead of something that a user has in the cluster.
     #[error(
-        "`{0}` is a path on this machine; names in the cluster begin with a user, as in alice/hello"
+        "invalid name `{0}`: expected 1 to 64 characters from a-z A-Z 0-9 _ - . with no leading \
+         dot"
     )]
+    Name(String),
+    #[error("`{0}` is a local path; names in the cluster start with a user, as in alice/hello")]
     Path(String),
-    /// Not user/name.
-    #[error("`{0}` names no function: write USER/NAME, as in alice/hello")]
+    #[error("invalid function name `{0}`: expected USER/NAME, as in alice/hello")]
     Function(String),
 }
 

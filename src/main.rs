@@ -1,7 +1,7 @@
 //! The `faasm` binary: a node, and the client of a cluster.
 
-/// Results, messages and futures are made on one thread and dropped on another all the time, which
-/// the system's allocator is slow at; and it keeps for itself what it was given back after a rush.
+/// Results, messages and futures are constantly allocated on one thread and freed on another. The
+/// system allocator is slow at that, and retains freed memory after a burst of load.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

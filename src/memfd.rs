@@ -1,4 +1,4 @@
-//! Memory that several instances map: a file in memory that can never be shorter than its mappings.
+//! Shared memory for instances: an in-memory file that can never be shorter than its mappings.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -8,11 +8,12 @@ use rustix::fs::{
 };
 use rustix::io::{Errno, pread, pwrite};
 
-/// A wasm page, in bytes: regions are whole ones.
+/// The size of a WebAssembly page. Regions consist of whole pages.
 pub const PAGE: u64 = 64 << 10;
 
-/// A file in memory, of a fixed length. wasmtime does not handle SIGBUS, so touching a mapping past
-/// the end of its file would kill the node: the length is a multiple of [`PAGE`], and sealed.
+/// An in-memory file of fixed length. wasmtime does not handle SIGBUS, so touching a mapping past
+/// the end of its file would kill the node. The length is therefore a multiple of [`PAGE`] and
+/// protected by file seals.
 #[derive(Debug)]
 pub struct Memfd {
     file: OwnedFd,
@@ -20,7 +21,7 @@ pub struct Memfd {
 }
 
 impl Memfd {
-    /// A file of zeros for `bytes` bytes (at least one page).
+    /// Creates a zero-filled file of at least `bytes` bytes and at least one page.
     pub fn new(bytes: u64) -> io::Result<Self> {
         let len = bytes.max(1).checked_next_multiple_of(PAGE).ok_or(io::ErrorKind::FileTooLarge)?;
         let file = memfd_create("faasm", MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING)?;
@@ -34,15 +35,15 @@ impl Memfd {
         self.len
     }
 
-    /// Reads bytes, all of them within its length. Others may write there at the same time: what
-    /// is read may be torn, and is the caller's own from then on.
+    /// Fills a buffer from a range that must lie within the file. Concurrent writes may tear the
+    /// read, but cannot change the copy afterwards.
     pub fn read_at(&self, mut off: u64, mut into: &mut [u8]) -> io::Result<()> {
         while !into.is_empty() {
             match pread(&self.file, &mut *into, off) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(count) => {
                     off += count as u64;
-                    into = into.get_mut(count..).unwrap_or_default();
+                    into = &mut into[count..];
                 }
                 Err(Errno::INTR) => {}
                 Err(error) => return Err(error.into()),
@@ -51,14 +52,14 @@ impl Memfd {
         Ok(())
     }
 
-    /// Writes bytes, all of them within its length; all who map them see them.
+    /// Writes to a range that must lie within the file. The data is visible in all mappings.
     pub fn write_at(&self, mut off: u64, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
             match pwrite(&self.file, bytes, off) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(count) => {
                     off += count as u64;
-                    bytes = bytes.get(count..).unwrap_or_default();
+                    bytes = &bytes[count..];
                 }
                 Err(Errno::INTR) => {}
                 Err(error) => return Err(error.into()),
@@ -67,7 +68,7 @@ impl Memfd {
         Ok(())
     }
 
-    /// Makes a range zeros, and gives its memory back. Who has it mapped sees zeros.
+    /// Zeroes a range, in all mappings, and frees its memory.
     pub fn clear(&self, off: u64, len: u64) -> io::Result<()> {
         let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
         if len > 0 {
@@ -76,7 +77,7 @@ impl Memfd {
         Ok(())
     }
 
-    /// Never: it has at least one page.
+    /// Always false, because the file has at least one page.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }

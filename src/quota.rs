@@ -1,38 +1,36 @@
-//! Places for things of which a node can have only so many, shared out among its users.
+//! Fair sharing of limited kernel resources among the users of a node.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// The kernel limits the mappings and the files of a process. A user gets another place while it has
-/// fewer than are free, so that the next user still finds some: the first can have half of them, the
-/// second half of the rest.
+/// Shares out memory mappings or file descriptors, which the kernel limits per process. A user gets
+/// another permit only while holding fewer than are free, which leaves some for the next user: the
+/// first can get half of them, and the second half of the rest.
 pub struct MappingQuota {
     taken: Mutex<QuotaUse>,
 }
 
 #[derive(Default)]
 struct QuotaUse {
-    /// So many there are.
     most: usize,
     all: usize,
     users: HashMap<Box<str>, usize>,
 }
 
-/// One of them.
+/// One unit of a [`MappingQuota`], released on drop.
 pub struct MappingPermit {
     places: Arc<MappingQuota>,
     user: Box<str>,
 }
 
 impl MappingQuota {
-    /// So many for all users.
     pub fn new(most: usize) -> Arc<Self> {
         Arc::new(Self { taken: Mutex::new(QuotaUse { most, ..QuotaUse::default() }) })
     }
 
-    /// There are only so many from now on; `false` if more are taken.
+    /// Lowers the total limit. Returns `false` and changes nothing if more permits are in use.
     pub fn shrink(&self, most: usize) -> bool {
         let mut taken = self.taken.lock();
         if taken.all <= most {
@@ -41,13 +39,13 @@ impl MappingQuota {
         taken.all <= most
     }
 
-    /// Whether this user has as many as any can get.
+    /// Whether the user holds as many permits as any single user can get.
     pub fn has_most(&self, user: &str) -> bool {
         let taken = self.taken.lock();
         taken.users.get(user).is_some_and(|own| *own >= taken.most / 2)
     }
 
-    /// One more for this user; `None` when it has its share.
+    /// Returns `None` if the user already holds a fair share.
     pub fn take(self: &Arc<Self>, user: &str) -> Option<MappingPermit> {
         let mut taken = self.taken.lock();
         let own = taken.users.get(user).copied().unwrap_or_default();

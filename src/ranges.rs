@@ -1,17 +1,15 @@
-//! Sets of bytes, as ranges that neither overlap nor touch. Pure.
+//! Sets of byte offsets, stored as disjoint, non-adjacent ranges.
 
 use std::ops::Range;
 
 use rangemap::RangeSet;
 
-/// A set of bytes.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct ByteRanges {
     set: RangeSet<u64>,
 }
 
 impl ByteRanges {
-    /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.set.is_empty()
     }
@@ -29,12 +27,11 @@ impl ByteRanges {
         self.set.remove(range);
     }
 
-    /// Adds all of another set.
     pub fn add_all(&mut self, other: &Self) {
         other.iter().for_each(|range| self.add(range));
     }
 
-    /// Its ranges, in order.
+    /// Iterates over the ranges in order.
     pub fn iter(&self) -> impl Iterator<Item = Range<u64>> + '_ {
         self.set.iter().cloned()
     }
@@ -53,7 +50,7 @@ impl ByteRanges {
             .filter(|gap| !gap.is_empty())
     }
 
-    /// What of it lies within a range, in order.
+    /// The intersection with a range, in order.
     pub fn within(&self, range: Range<u64>) -> impl Iterator<Item = Range<u64>> + '_ {
         let Range { start, end } = range;
         self.set.overlapping(range).map(move |part| part.start.max(start)..part.end.min(end))

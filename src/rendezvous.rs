@@ -1,5 +1,6 @@
-//! Rendezvous hashing: which nodes keep a thing. Every node computes the same answer from the same
-//! members, so no table of locations is needed, and a node that leaves moves only what it kept.
+//! Rendezvous (highest random weight) hashing. Every node computes the same placement from the same
+//! membership, so no location table is needed, and removing a node moves only the data that it
+//! stored.
 
 use std::cmp::Reverse;
 
@@ -7,10 +8,10 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::id::{CallId, NodeId};
 
-/// Longest key, in bytes.
 const MAX_KEY: usize = 32;
 
-/// How much a key fits a node. Changing it would move all that clusters keep.
+/// The weight of a node for a key. Changing this function would relocate the data of existing
+/// clusters.
 pub fn weight<const LEN: usize>(key: &[u8; LEN], node: NodeId) -> u64 {
     const { assert!(LEN <= MAX_KEY) };
     let mut text = [0; MAX_KEY + 8];
@@ -19,12 +20,12 @@ pub fn weight<const LEN: usize>(key: &[u8; LEN], node: NodeId) -> u64 {
     xxh3_64(&text[..LEN + 8])
 }
 
-/// How much a call fits a node, which keeps its record then. Nodes of any version must agree on it.
+/// The weight of a node for storing a call's record. All versions must agree on it.
 pub fn call_weight(call: CallId, node: NodeId) -> u64 {
     xxh3_64_with_seed(&call.0.to_le_bytes(), node.0)
 }
 
-/// The nodes by falling weight, each once.
+/// Sorts nodes by descending weight and removes duplicates.
 pub fn ranked(
     nodes: impl IntoIterator<Item = NodeId>,
     weight: impl Fn(NodeId) -> u64,
@@ -39,7 +40,7 @@ pub fn ranked(
 mod tests {
     use super::*;
 
-    /// Clusters keep things where these numbers say.
+    /// The placement of data in existing clusters depends on these values.
     #[test]
     fn weights_are_those_of_every_release() {
         let blob = |node| weight(&[7; 32], NodeId(node));

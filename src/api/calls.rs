@@ -1,5 +1,4 @@
-//! The JSON that the HTTP API answers, as types: the gateway writes them, the command line reads
-//! them. Fields are only ever added.
+//! JSON types for calls, functions, schedules and node status. Fields are only ever added.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,25 +8,25 @@ use crate::consensus::{MemberView, RaftStatus};
 use crate::errno::{CallError, Errno};
 use crate::id::{Attempt, FunctionKey, Incarnation, NodeId};
 use crate::net::PeerTable;
-use crate::wire::calls::{CallPhase, CallRecord, CallSummary, PayloadRef};
+use crate::wire::calls::{CallPhase, CallRecord, CallSummary};
 use crate::wire::function::{FunctionEntry, FunctionLimits, FunctionSettings};
 use crate::wire::records::{CallRow, RowPhase};
 
-/// The body of every response that is no success.
+/// The body of every error response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ErrorBody {
-    /// What went wrong.
+    /// The error.
     pub error: ErrorView,
 }
 
-/// What went wrong.
+/// An error code with an explanation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ErrorView {
-    /// The code, as in `FAASM_ENOENT`.
+    /// The error code, such as `FAASM_ENOENT`.
     pub code: String,
-    /// What happened and what to do.
+    /// The cause and, if there is one, the remedy.
     pub detail: String,
-    /// The call that failed; none when no call was made.
+    /// The id of the failed call; absent if no call was started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub call: Option<String>,
 }
@@ -38,36 +37,36 @@ impl From<&CallError> for ErrorView {
     }
 }
 
-/// One call.
+/// The record of a call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CallView {
-    /// Its id.
+    /// The call id.
     pub call: String,
-    /// Its function, as `user/name`.
+    /// The function, as `user/name`.
     pub function: String,
     /// `queued`, `running` or `done`.
     pub phase: String,
     /// The node that runs or ran it.
     pub node: Option<String>,
-    /// The node that answers for it.
+    /// The call's coordinator node.
     pub home: String,
-    /// The call above it.
+    /// The id of the parent call.
     pub parent: Option<String>,
-    /// The function's own result, 0 to 255, once it ended by itself.
+    /// The function's return value, 0 to 255, once it has returned.
     pub result: Option<u8>,
-    /// What stopped it, if something did.
+    /// The error, if the call failed.
     pub error: Option<ErrorView>,
-    /// Length of its output.
+    /// The size of the output in bytes.
     pub output_bytes: u64,
-    /// Length of its log.
+    /// The size of the log in bytes.
     pub log_bytes: u64,
-    /// When it was where, by the clock of the node that ran it.
+    /// Timestamps, by the clock of the node that ran the call.
     pub times: TimesView,
-    /// When the request came, in microseconds since 1970.
+    /// When the request arrived, in microseconds since 1970.
     pub requested_us: u64,
-    /// What the tree did where.
+    /// The work done by the call tree, per node and function.
     pub work: Vec<WorkView>,
-    /// Which try is current, from 0.
+    /// The current attempt, starting at 0.
     pub attempt: u32,
     /// W3C trace id.
     pub trace: String,
@@ -76,27 +75,27 @@ pub struct CallView {
     pub job: Option<JobView>,
 }
 
-/// Microseconds since 1970; 0 for what has not happened.
+/// Timestamps in microseconds since 1970; 0 for an event that has not happened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct TimesView {
-    /// Accepted.
+    /// When the call was accepted.
     pub accepted_us: u64,
-    /// Begun to run.
+    /// When the call started running.
     pub started_us: u64,
-    /// Ended.
+    /// When the call finished.
     pub ended_us: u64,
 }
 
-/// What one node did for one function in a tree of calls.
+/// The work that one node did for one function in a call tree.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WorkView {
-    /// Where.
+    /// The node id.
     pub node: String,
     /// The function's name.
     pub function: String,
-    /// Calls that ended.
+    /// The number of finished calls.
     pub calls: u64,
-    /// Time between start and end, summed.
+    /// Their total run time in microseconds.
     pub busy_us: u64,
 }
 
@@ -116,8 +115,8 @@ impl From<&CallRecord> for CallView {
             parent: record.parent.map(|call| call.to_string()),
             result,
             error,
-            output_bytes: kept_len(&record.output),
-            log_bytes: kept_len(&record.log),
+            output_bytes: record.output.len(),
+            log_bytes: record.log.len(),
             times: TimesView {
                 accepted_us: record.times.accepted_us,
                 started_us: record.times.started_us,
@@ -145,46 +144,46 @@ impl From<&CallRecord> for CallView {
     }
 }
 
-/// The answer to an asynchronous invocation.
+/// The response to an asynchronous invocation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SubmittedView {
     /// The call's id.
     pub call: String,
 }
 
-/// A line of `faasm ps`.
+/// A summary of a call, as listed by `faasm ps`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SummaryView {
-    /// The call.
+    /// The call id.
     pub call: String,
-    /// The root of its tree.
+    /// The id of the root of its call tree.
     pub root: String,
     /// Its function, as `user/name`.
     pub function: String,
-    /// The node it runs on or waits at.
+    /// The node on which it is running or queued.
     pub node: String,
-    /// Calls above it.
+    /// Its depth in the call tree; 0 for a root.
     pub depth: u32,
     /// `queued`, `running` or `done`.
     pub phase: String,
-    /// Since when, in microseconds since 1970.
+    /// The start of its age in the listing, in microseconds since 1970.
     pub since_us: u64,
-    /// What a job waits for, or how it goes.
+    /// For an MPI job, its progress or what it is waiting for.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub note: String,
-    /// What it has sent, if it is a rank of an MPI job.
+    /// For a rank of an MPI job, its traffic so far.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rank: Option<RankView>,
-    /// How it ended: its result, or the code of an error, which is negative.
+    /// The return value, or a negative error code, once the call has finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<i32>,
-    /// The name of that error, as in `FAASM_ECANCELLED`.
+    /// The name of the error code, such as `FAASM_ECANCELLED`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
-    /// When it ended, in milliseconds since 1970.
+    /// When it finished, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_ms: Option<u64>,
-    /// When it is due, in milliseconds since 1970, if it waits for that.
+    /// For a delayed call, when it is due, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub due_ms: Option<u64>,
 }
@@ -235,30 +234,30 @@ impl From<&CallSummary> for SummaryView {
     }
 }
 
-/// Calls.
+/// A page of calls.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CallsView {
-    /// One a line.
+    /// The calls on this page.
     pub calls: Vec<SummaryView>,
-    /// Where the list goes on: the parameter `after` of the next request. None at its end.
+    /// The `after` parameter for the next page; absent on the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
 }
 
-/// What [`CallsView::next`] begins with in a listing of queued and running calls.
+/// The prefix of [`CallsView::next`] in a listing of queued and running calls.
 pub const LIVE_CURSOR: &str = "live-";
 
 /// A schedule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ScheduleView {
-    /// As `user/name`.
+    /// The schedule's name, as `user/name`.
     pub schedule: String,
     /// The function that it calls, as `user/name`.
     pub function: String,
     /// Minute, hour, day of the month, month and weekday; optionally the second before them and
     /// the year after them.
     pub cron: String,
-    /// The zone of these.
+    /// The time zone of the cron expression.
     pub zone: String,
     /// When it is due next, in milliseconds since 1970.
     pub next_ms: u64,
@@ -267,38 +266,38 @@ pub struct ScheduleView {
     pub upcoming_ms: Vec<u64>,
 }
 
-/// Schedules.
+/// A page of schedules.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SchedulesView {
-    /// One a line.
+    /// The schedules on this page.
     pub schedules: Vec<ScheduleView>,
-    /// The parameter `after` of the request for the next page; none on the last page.
+    /// The `after` parameter for the next page; absent on the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
 }
 
-/// One function.
+/// A registered function.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FunctionView {
-    /// As `user/name`.
+    /// The function's name, as `user/name`.
     pub function: String,
     /// BLAKE3 hash of the module.
     pub hash: String,
-    /// Bytes of the module.
+    /// The size of the module in bytes.
     pub size: u64,
-    /// Grows with every upload.
+    /// Increases with every upload.
     pub version: u64,
     /// When it was uploaded, in milliseconds since 1970.
     pub uploaded_ms: u64,
     /// Its limits.
     pub limits: FunctionLimits,
-    /// How a node is chosen.
+    /// The placement policy.
     pub policy: String,
-    /// How often a call is placed again when its node dies.
+    /// How many times a call is retried if its node fails.
     pub retries: u32,
     /// The only nodes that may run it; empty for all.
     pub pin: Vec<String>,
-    /// What it finds beside that; of secrets the names alone.
+    /// Its other settings. The values of secrets are omitted.
     #[serde(default, skip_serializing_if = "is_plain")]
     pub settings: FunctionSettings,
 }
@@ -308,7 +307,7 @@ fn is_plain(settings: &FunctionSettings) -> bool {
 }
 
 impl FunctionView {
-    /// Shows a registry entry.
+    /// Describes a registry entry, without the values of its secrets.
     pub fn new(key: &FunctionKey, entry: &FunctionEntry) -> Self {
         let mut settings = FunctionSettings::clone(&entry.settings);
         settings.secrets.values_mut().for_each(String::clear);
@@ -330,70 +329,70 @@ impl FunctionView {
 /// The registered functions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FunctionsView {
-    /// In the order of user and name.
+    /// The functions, sorted by user and name.
     pub functions: Vec<FunctionView>,
 }
 
-/// The answer to a removal.
+/// The response to a deletion.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeletedView {
-    /// What was removed.
+    /// The name of the deleted resource.
     pub deleted: String,
 }
 
-/// The answer to a cancellation.
+/// The response to a cancellation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CancelledView {
-    /// The call that was told to end; it may have ended before.
+    /// The id of the call, which may already have finished.
     pub cancelled: String,
-    /// Its record, if it had ended before.
+    /// The call's record, if it had already finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<CallView>,
 }
 
-/// The answer to what comes on a job's stdin.
+/// The response to a write to a job's stdin.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StdinView {
-    /// All before this byte was taken: what comes next begins there.
+    /// The number of bytes accepted so far, which is the offset of the next write.
     pub at: u64,
 }
 
 /// The cluster, as one node sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodesView {
-    /// The node that answered.
+    /// The node that served the request.
     pub answered_by: String,
-    /// The leader of consensus, if one is known.
+    /// The Raft leader, if one is known.
     pub leader: Option<String>,
     /// Raft term.
     pub term: u64,
     /// Raft commit index.
     pub commit: u64,
-    /// Raft index applied by the node that answered.
+    /// The last Raft index applied by the node that served the request.
     pub applied: u64,
     /// All members.
     pub nodes: Vec<NodeView>,
 }
 
-/// One node, as another (or itself) sees it.
+/// A member, as seen by the node that served the request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeView {
-    /// Its id.
+    /// The node id.
     pub node: String,
-    /// Whether it votes.
+    /// Whether it is a Raft voter.
     pub voter: bool,
-    /// Whether it leads.
+    /// Whether it is the Raft leader.
     pub leader: bool,
-    /// Whether it takes no new calls, by an admin's word.
+    /// Whether an admin has drained it, so that it accepts no new calls.
     #[serde(default)]
     pub draining: bool,
-    /// Incarnation of its live session; none when the cluster takes it for gone.
+    /// The incarnation of its live session; null if the cluster considers it down.
     pub session: Option<String>,
-    /// Whether the node that answered is connected to it.
+    /// Whether the node that served the request is connected to it.
     pub connected: bool,
     /// Round trip time of that connection, in microseconds.
     pub rtt_us: Option<u64>,
-    /// Why there is no connection.
+    /// The last connection error, if it is not connected.
     pub error: Option<String>,
     /// QUIC address.
     pub quic: String,
@@ -402,7 +401,7 @@ pub struct NodeView {
 }
 
 impl NodesView {
-    /// Puts together what consensus and the connections of `me` know.
+    /// Combines the membership with the connection status of `me`.
     pub fn new(
         me: (NodeId, Incarnation),
         members: &[MemberView],
@@ -437,43 +436,43 @@ impl NodesView {
     }
 }
 
-/// The answer of `/healthz` and `/readyz`.
+/// The response of `/healthz` and `/readyz`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReadyView {
-    /// The node that answered.
+    /// The node that served the request.
     pub node: String,
-    /// Which of its lives.
+    /// Incremented every time the node starts.
     pub incarnation: String,
-    /// Whether it takes calls.
+    /// Whether the node accepts calls.
     pub ready: bool,
-    /// The leader of consensus, if one is known.
+    /// The Raft leader, if one is known.
     pub leader: Option<String>,
 }
 
-/// A finished call with the output in it: what `faasm invoke --json` prints.
+/// A finished call with its output, as printed by `faasm invoke --json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FinishedView {
     /// The call's id.
     pub call: String,
     /// The node that ran it.
     pub node: String,
-    /// The function's own result.
+    /// The function's return value.
     pub result: u8,
-    /// The output, when it is UTF-8.
+    /// The output, if it is valid UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub output: Option<String>,
-    /// The output in hexadecimal, when it is not.
+    /// The output in hexadecimal, if it is not valid UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub output_hex: Option<String>,
 }
 
 /// Response header with the call's id.
 pub const CALL_HEADER: &str = "faasm-call-id";
-/// Response header with the function's own result, 0 to 255.
+/// Response header with the function's return value, 0 to 255.
 pub const RESULT_HEADER: &str = "faasm-result";
 /// Response header with the node that ran the call.
 pub const NODE_HEADER: &str = "faasm-node";
-/// Header of an upload: what the function finds beside its limits, as JSON.
+/// Request header with the settings of an uploaded function, as JSON.
 pub const SETTINGS_HEADER: &str = "faasm-settings";
 
 fn phase_name(phase: CallPhase) -> &'static str {
@@ -482,10 +481,6 @@ fn phase_name(phase: CallPhase) -> &'static str {
         CallPhase::Running => "running",
         CallPhase::Done => "done",
     }
-}
-
-fn kept_len(kept: &PayloadRef) -> u64 {
-    kept.len()
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use super::*;
 use crate::errno::Errno;
 use crate::id::{Attempt, BlobHash, CallId};
 use crate::net::{Peer, PeerStatus};
-use crate::wire::calls::{CallTimes, FunctionWork};
+use crate::wire::calls::{CallTimes, FunctionWork, PayloadRef};
 use crate::wire::function::{PlacementPolicy, UploadOptions};
 
 fn record() -> CallRecord {
@@ -119,7 +119,10 @@ fn nodes_join_what_consensus_and_the_connections_know() {
     let rtt = Some(Duration::from_micros(120));
     let peers: PeerTable = BTreeMap::from([
         (NodeId(2), PeerStatus { up, since, rtt, last_error: None }),
-        (NodeId(3), PeerStatus { up: None, since, rtt: None, last_error: Some("refused".into()) }),
+        (
+            NodeId(3),
+            PeerStatus { up: None, since, rtt: None, last_error: Some("timed out".into()) },
+        ),
     ]);
     let raft = RaftStatus { leader: Some(NodeId(2)), term: 5, ..RaftStatus::default() };
     let view = NodesView::new((NodeId(1), Incarnation(2)), &members, &peers, &raft);
@@ -135,5 +138,5 @@ fn nodes_join_what_consensus_and_the_connections_know() {
         ("n3", false, false, None, None),
     ];
     assert_eq!(rows, expected);
-    assert_eq!(view.nodes[2].error.as_deref(), Some("refused"));
+    assert_eq!(view.nodes[2].error.as_deref(), Some("timed out"));
 }

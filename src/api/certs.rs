@@ -1,4 +1,4 @@
-//! The JSON about certificates, as types. Fields are only ever added.
+//! JSON types for certificates. Fields are only ever added.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -6,39 +6,40 @@ use serde::{Deserialize, Serialize};
 use crate::net::ShownStamp;
 use crate::wire::members::{ClusterMember, KeyHash};
 
-/// Bytes of a key's hash that are shown.
+/// The number of leading bytes of a key's hash that are displayed.
 const NAME: usize = 8;
 
 /// The certificates of a cluster, as one node sees them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CertsView {
-    /// The authority's generation; 0 if the cluster does not have its key.
+    /// The generation of the certificate authority (CA); 0 if the cluster does not have the CA's
+    /// key.
     pub generation: u64,
-    /// Whether the authority is being replaced: the one before is trusted too.
+    /// Whether the CA is being replaced, in which case the previous CA is still trusted.
     pub replacing: bool,
-    /// The members.
+    /// The certificate of each member.
     pub nodes: Vec<CertView>,
 }
 
 /// The certificate of one member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CertView {
-    /// The node.
+    /// The node id.
     pub node: String,
     /// Whether it has a session.
     pub live: bool,
-    /// The authority's generation when its certificate was made; absent if it is not connected.
+    /// The CA generation at which its certificate was issued; null if it is not connected.
     pub generation: Option<u64>,
-    /// When that was, in milliseconds since 1970; 0 if the certificate does not say.
+    /// When the certificate was issued, in milliseconds since 1970; 0 if unknown.
     pub issued_ms: Option<u64>,
-    /// The first bytes of the hash of the key that it shows.
+    /// The fingerprint of the key that it presents: the first bytes of the key's hash.
     pub key: Option<String>,
-    /// Those of the keys that it may show.
+    /// The fingerprints of the keys that are registered for it.
     pub registered: Vec<String>,
 }
 
 impl CertView {
-    /// Of a member, and of what it shows if it is connected.
+    /// Describes a member and, if it is connected, the certificate that it presents.
     pub fn new(member: &ClusterMember, live: bool, shown: Option<&ShownStamp>) -> Self {
         Self {
             node: member.node.to_string(),
@@ -51,10 +52,10 @@ impl CertView {
     }
 }
 
-/// The answer to a rotation.
+/// The response to a certificate rotation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RotatedView {
-    /// The authority's generation now.
+    /// The current generation of the certificate authority.
     pub generation: u64,
 }
 

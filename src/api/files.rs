@@ -1,22 +1,22 @@
-//! The JSON about files of users, as types. Fields are only ever added.
+//! JSON types for files. Fields are only ever added.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A file, a folder or a link.
+/// A file, directory or symbolic link.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FileView {
-    /// Its name in its folder; empty for the folder above all others.
+    /// The name within its directory; empty for the root directory.
     pub name: String,
     /// `file`, `folder` or `link`.
     pub kind: String,
-    /// In bytes; of a link, the length of its target.
+    /// The size in bytes; for a link, the length of its target.
     pub size: u64,
-    /// Who may do what, in octal digits as `chmod` takes them.
+    /// The permissions in octal, as for `chmod`.
     pub mode: String,
-    /// When its content changed last, as in `2026-12-22T05:01:06.123456789Z`.
+    /// The modification time, such as `2026-12-22T05:01:06.123456789Z`.
     pub modified: String,
-    /// Where a link leads.
+    /// The target of a symbolic link.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
     /// The version of a file's content, as in the header `ETag`.
@@ -25,57 +25,56 @@ pub struct FileView {
 }
 
 impl FileView {
-    /// Whether it is a folder.
     pub fn is_folder(&self) -> bool {
         self.kind == "folder"
     }
 }
 
-/// Some of what is in a folder.
+/// A page of a directory listing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FilesView {
-    /// In order of their names.
+    /// The entries, sorted by name.
     pub files: Vec<FileView>,
-    /// There is more behind this name: ask with `?after=`.
+    /// The `after` parameter for the next page; null on the last page.
     pub next: Option<String>,
 }
 
-/// What is in a folder and all below it, or what one file takes.
+/// The usage of a directory tree or of a single file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UsageView {
-    /// Files, each once, however many names it has.
+    /// The number of files. A file with several hard links counts once.
     pub files: u64,
-    /// Folders, with the first one.
+    /// The number of directories, including the top one.
     pub folders: u64,
-    /// Symbolic links.
+    /// The number of symbolic links.
     pub links: u64,
-    /// Bytes in all files.
+    /// The total size of the files in bytes.
     pub bytes: u64,
 }
 
-/// What ranks of a job wrote, in order of the paths.
+/// The files that the ranks of a job wrote.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobFilesView {
-    /// Ask with `?since=` this to be told what changed after this answer.
+    /// Pass this as `since` to list only the files that changed after this response.
     pub at: u64,
-    /// Files that changed.
+    /// The changed files, sorted by path.
     pub files: Vec<JobFileView>,
 }
 
 /// A file that ranks of a job wrote.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobFileView {
-    /// Its whole path, as on the machine on which the job was started.
+    /// The absolute path, as on the machine that submitted the job.
     pub path: String,
-    /// In bytes.
+    /// The size in bytes.
     pub size: u64,
-    /// Who may do what, in octal digits.
+    /// The permissions in octal.
     pub mode: String,
 }
 
-/// Parts of files that ranks of a job wait for, which whoever started it has.
+/// The parts of lazily uploaded files that a job's ranks are waiting for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WantedView {
-    /// Each as the number of the file and that of the part, both from 0, as in `3.0`.
+    /// Each part as `FILE.PART` with zero-based indexes, such as `3.0`.
     pub wanted: Vec<String>,
 }

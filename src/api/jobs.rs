@@ -1,55 +1,55 @@
-//! MPI jobs in answers.
+//! JSON types for MPI jobs.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::wire::jobs::{JobRecord, JobTraffic, RankSummary};
 
-/// The ranks of a job.
+/// The status of an MPI job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobView {
-    /// How many there are.
+    /// The number of ranks.
     pub ranks: u32,
-    /// Which try is current, from 0.
+    /// The current attempt, starting at 0.
     pub epoch: u32,
-    /// What it waits for, or how it ended, for people.
+    /// A human-readable description of what the job is waiting for or how it ended.
     pub note: String,
-    /// Where they are.
+    /// The placement of the ranks.
     pub nodes: Vec<RanksView>,
-    /// Who sent how much to whom, of those ranks that have ended.
+    /// The traffic sent by the ranks that have exited.
     pub traffic: Vec<TrafficView>,
 }
 
-/// Ranks of one node.
+/// The ranks of a job on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RanksView {
-    /// The node.
+    /// The node id.
     pub node: String,
-    /// How many of the job's ranks are there.
+    /// The number of ranks on the node.
     pub ranks: u32,
 }
 
-/// What one has sent to another: ranks by their number, or nodes where there are many ranks.
+/// The traffic between two ranks or, for a large job, between two nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TrafficView {
     /// The sender.
     pub from: String,
     /// The receiver.
     pub to: String,
-    /// So many messages.
+    /// The number of messages.
     pub messages: u64,
-    /// So many bytes in them.
+    /// Their total size in bytes.
     pub bytes: u64,
 }
 
-/// What a rank that runs has sent.
+/// The traffic that a running rank has sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RankView {
-    /// Its rank.
+    /// The rank.
     pub rank: u32,
-    /// So many messages.
+    /// The number of messages.
     pub messages: u64,
-    /// So many bytes in them.
+    /// Their total size in bytes.
     pub bytes: u64,
 }
 

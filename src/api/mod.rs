@@ -1,4 +1,5 @@
-//! The JSON of the HTTP API, as types: the gateway writes them, the command line reads them.
+//! The JSON types of the HTTP API, shared by the gateway and the CLI. Their doc comments appear in
+//! the OpenAPI document.
 
 pub mod calls;
 pub mod certs;
@@ -11,5 +12,5 @@ pub mod times;
 pub mod users;
 pub mod values;
 
-/// Longest path with its query, in bytes.
+/// The maximum length of a path and its query, in bytes.
 pub const MAX_URI: usize = 32 << 10;

@@ -1,4 +1,4 @@
-//! The JSON about spans and usage, as types. Fields are only ever added.
+//! JSON types for spans and resource usage. Fields are only ever added.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -11,60 +11,61 @@ use crate::wire::monitor::{NodeUsage, SpanRow, SpanSet, TrafficMatrix};
 /// Calls, with where and when they ran.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SpansView {
-    /// Of a tree, parents come before their children. Of jobs, the living come first, then the newest.
+    /// In a call tree, parents precede their children. In a list of jobs, active jobs come first,
+    /// then the newest.
     pub spans: Vec<SpanView>,
-    /// How many the nodes have, with those that were left out.
+    /// The number of matching spans, including those that were omitted.
     pub total: u64,
-    /// Who has sent how much to whom so far, if it is the tree of a job.
+    /// For an MPI job, its traffic so far.
     pub traffic: Option<MatrixView>,
-    /// Nodes that did not answer: their spans are missing.
+    /// The nodes that did not respond, whose spans are missing.
     pub silent: Vec<String>,
-    /// The clock of the node that answered, in microseconds since 1970.
+    /// The time on the node that served the request, in microseconds since 1970.
     pub now_us: u64,
 }
 
-/// One try of a call on one node.
+/// One attempt of a call on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SpanView {
-    /// The call.
+    /// The call id.
     pub call: String,
-    /// The call that chained it.
+    /// The id of the parent call.
     pub parent: Option<String>,
-    /// Calls above it.
+    /// Its depth in the call tree; 0 for a root.
     pub depth: u32,
-    /// Which try this is, from 0.
+    /// The attempt, starting at 0.
     pub attempt: u32,
     /// Its function, as `user/name`.
     pub function: String,
-    /// Where it runs or ran.
+    /// The node that runs or ran it.
     pub node: String,
     /// `queued`, `running` or `done`.
     pub phase: String,
-    /// When, by that node's clock.
+    /// Timestamps, by that node's clock.
     pub times: TimesView,
-    /// The function's own result, 0 to 255, once it ended by itself.
+    /// The function's return value, 0 to 255, once it has returned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<u8>,
-    /// What stopped it, if something did; of a long text the beginning.
+    /// The error, if the call failed. A long detail is truncated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<ErrorView>,
     /// The number of its ranks, if it is an MPI job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ranks: Option<u32>,
-    /// Its rank, if it is one.
+    /// Its rank, if it is a rank of an MPI job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rank: Option<u32>,
-    /// The call of MPI in which that rank waits now.
+    /// The MPI function in which the rank is currently blocked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits_in: Option<String>,
 }
 
-/// Who sent how much to whom in a job.
+/// The traffic matrix of an MPI job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MatrixView {
-    /// The ranks of the job.
+    /// The number of ranks in the job.
     pub ranks: u32,
-    /// How many neighbouring ranks share a row and a column: 1 up to 64 ranks.
+    /// The number of consecutive ranks that share a row and a column; 1 for jobs of up to 64 ranks.
     pub group: u32,
     /// The cells that are not empty.
     pub cells: Vec<MatrixCellView>,
@@ -77,37 +78,36 @@ pub struct MatrixCellView {
     pub from: u64,
     /// The first rank of the receivers.
     pub to: u64,
-    /// So many messages.
+    /// The number of messages.
     pub messages: u64,
-    /// So many bytes in them.
+    /// Their total size in bytes.
     pub bytes: u64,
 }
 
-/// How busy the nodes are.
+/// The resource usage of all nodes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterUsageView {
     /// The cluster's name.
     pub cluster: String,
-    /// The node that answered.
+    /// The node that served the request.
     pub answered_by: String,
-    /// Its clock, in microseconds since 1970.
+    /// The time on that node, in microseconds since 1970.
     pub now_us: u64,
     /// All members.
     pub nodes: Vec<NodeUsageView>,
 }
 
-/// A member, and how busy it is.
+/// A member and its resource usage.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeUsageView {
-    /// As in the list of nodes.
+    /// The same fields as in the list of nodes.
     #[serde(flatten)]
     pub member: NodeView,
-    /// None if it did not answer.
+    /// The node's usage; null if it did not respond.
     pub usage: Option<NodeUsage>,
 }
 
 impl SpansView {
-    /// Shows what a query found.
     pub fn new(found: SpanSet, silent: &[NodeId], now_us: u64) -> Self {
         Self {
             spans: found.rows.into_iter().map(SpanView::from).collect(),

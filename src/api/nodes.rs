@@ -1,4 +1,4 @@
-//! What is said over HTTP of nodes that join, drain and go: JSON, read by the CLI too.
+//! JSON types for joining, draining and removing nodes.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,40 +9,40 @@ use serde::{Deserialize, Serialize};
 pub struct JoinRequest {
     /// The join token.
     pub token: String,
-    /// Request for a certificate over the joiner's key, in PEM.
+    /// A certificate signing request for the joining node's key, in PEM.
     pub request_pem: String,
-    /// Where the joiner listens for nodes, `ip:port`.
+    /// The address on which the joining node listens for peers, as `ip:port`.
     pub quic: String,
-    /// Where the joiner listens for clients, `ip:port`.
+    /// The address on which the joining node listens for clients, as `ip:port`.
     pub http: String,
-    /// The node whose place it takes.
+    /// The id of the node that it replaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<String>,
 }
 
-/// The answer: all that a node is started with.
+/// The response to a join request: everything that the new node needs to start.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JoinAnswer {
-    /// The id given to the joiner.
+    /// The id assigned to the new node.
     pub node: String,
     /// The cluster's id.
     pub cluster: String,
     /// The cluster's name.
     pub name: String,
-    /// The authority's certificate, in PEM; while it is rotated, two.
+    /// The CA certificate in PEM; two certificates while the CA is being replaced.
     pub ca_pem: String,
-    /// The joiner's certificate, in PEM.
+    /// The new node's certificate, in PEM.
     pub cert_pem: String,
-    /// The ids of the nodes that the cluster began with, in order.
+    /// The ids of the cluster's founding nodes, in order.
     pub founders: Vec<u64>,
     /// All members.
     pub members: Vec<MemberPlaceView>,
 }
 
-/// Where a member is.
+/// The addresses of a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MemberPlaceView {
-    /// Its id.
+    /// The node id.
     pub id: u64,
     /// QUIC address.
     pub quic: String,
@@ -54,9 +54,9 @@ pub struct MemberPlaceView {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct TokenRequest {
-    /// Seconds until it is void.
+    /// The token's lifetime in seconds.
     pub expires_s: u64,
-    /// Nodes that it lets in.
+    /// The number of nodes that may join with it.
     pub uses: u32,
 }
 
@@ -66,73 +66,74 @@ impl Default for TokenRequest {
     }
 }
 
-/// A join token that was made; the only time that its text is shown.
+/// A new join token. This is the only response that contains its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "NewJoinTokenView")]
 pub struct NewTokenView {
-    /// Its text.
+    /// The secret token.
     pub token: String,
-    /// Its name, by which it is revoked.
+    /// The name that identifies the token for revocation.
     pub name: String,
-    /// Milliseconds since 1970 after which it is void.
+    /// When it expires, in milliseconds since 1970.
     pub expires_ms: u64,
-    /// Nodes that it lets in.
+    /// The number of nodes that may join with it.
     pub uses: u32,
 }
 
-/// An open join token.
+/// An outstanding join token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "JoinTokenView")]
 pub struct TokenView {
-    /// Its name.
+    /// The name that identifies the token for revocation.
     pub name: String,
-    /// Milliseconds since 1970 after which it is void.
+    /// When it expires, in milliseconds since 1970.
     pub expires_ms: u64,
-    /// Nodes that it still lets in.
+    /// The number of nodes that may still join with it.
     pub uses: u32,
 }
 
-/// The answer of `GET /v1/nodes/tokens`.
+/// The response of `GET /v1/nodes/tokens`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "JoinTokensView")]
 pub struct TokensView {
-    /// The open join tokens.
+    /// The outstanding join tokens.
     pub tokens: Vec<TokenView>,
 }
 
-/// The answer to the revocation of a join token.
+/// The response to the revocation of a join token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RevokedView {
-    /// Its name.
+    /// The token's name.
     pub revoked: String,
 }
 
-/// The answer of `GET /v1/nodes/self`: what keeps the node that answers from being stopped.
+/// The response of `GET /v1/nodes/self`: the work and data that still depend on this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SelfView {
-    /// Its id.
+    /// The node id.
     pub node: String,
-    /// Whether it was told to take no new calls.
+    /// Whether it is draining, and so accepts no new calls.
     pub draining: bool,
-    /// Whether it votes.
+    /// Whether it is a Raft voter.
     pub voter: bool,
-    /// Calls that wait or run here.
+    /// The number of calls that are queued or running on it.
     pub calls: usize,
-    /// Blobs that have too few copies on other nodes.
+    /// The number of blobs that have too few replicas on other nodes.
     pub blobs: usize,
-    /// Results of calls that are here alone. Always 0: accepted calls are recorded on several nodes.
+    /// The number of results stored only on this node. Always 0, because durable calls are
+    /// replicated.
     #[serde(default)]
     pub results: usize,
-    /// Shards of the state of which it keeps a copy in sync; of a node that drains.
+    /// For a draining node, the number of shards of which it holds an in-sync replica.
     #[serde(default)]
     pub shards: usize,
 }
 
-/// The answer to a change of a node.
+/// The response to draining, undraining or removing a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChangedView {
-    /// Which node.
+    /// The node id.
     pub node: String,
-    /// What it is now: `draining`, `active` or `removed`.
+    /// The new state: `draining`, `active` or `removed`.
     pub state: String,
 }

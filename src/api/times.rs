@@ -1,13 +1,13 @@
-//! Moments as text: as in `2026-12-22T05:01:06.123456789Z`, and as HTTP has them in its headers.
+//! Formats and parses timestamps in RFC 3339, and formats HTTP dates.
 
 const SECOND: u64 = 1_000_000_000;
 const DAY: u64 = 86_400;
 const MONTHS: [&str; 12] =
     ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
-/// 1 January 1970 was the first of these.
+/// 1 January 1970 was a Thursday.
 const WEEKDAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
 
-/// A moment of UTC, from nanoseconds since 1970, with all of them.
+/// Formats nanoseconds since 1970 in UTC, such as `2026-12-22T05:01:06.123456789Z`.
 pub fn moment(ns: u64) -> String {
     let (seconds, rest) = (ns / SECOND, ns % SECOND);
     let (year, month, day) = date(seconds / DAY);
@@ -15,7 +15,7 @@ pub fn moment(ns: u64) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{rest:09}Z")
 }
 
-/// The same, as in `Last-Modified`.
+/// Formats nanoseconds since 1970 as an HTTP date, for `Last-Modified`.
 pub fn http_date(ns: u64) -> String {
     let seconds = ns / SECOND;
     let (year, month, day) = date(seconds / DAY);
@@ -25,8 +25,8 @@ pub fn http_date(ns: u64) -> String {
     format!("{weekday}, {day:02} {month} {year:04} {hour:02}:{minute:02}:{second:02} GMT")
 }
 
-/// Reads what [`moment`] writes, with any number of digits behind the seconds, or none; in nanoseconds since
-/// 1970.
+/// Parses the output of [`moment`] into nanoseconds since 1970. The fraction is optional and may
+/// have any length.
 pub fn parse_moment(text: &str) -> Option<u64> {
     let (date, time) = text.strip_suffix('Z')?.split_once('T')?;
     let numbers = |text: &str, by: char| -> Option<[u64; 3]> {
@@ -49,7 +49,8 @@ fn time(seconds: u64) -> (u64, u64, u64) {
     (seconds / 3600 % 24, seconds / 60 % 60, seconds % 60)
 }
 
-/// Year, month and day of a day since 1970. Years begin in March here, so that a leap day is the last one.
+/// Converts days since 1970 to a year, month and day. The calculation starts years in March, so
+/// that a leap day comes last.
 fn date(days: u64) -> (u64, u64, u64) {
     let days = days + 719_468;
     let (era, day) = (days / 146_097, days % 146_097);
@@ -61,7 +62,7 @@ fn date(days: u64) -> (u64, u64, u64) {
     (era * 400 + year + next, month, day)
 }
 
-/// The other way round.
+/// The inverse of `civil_from_days`.
 fn days(year: u64, month: u64, day: u64) -> u64 {
     let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
     let (era, year) = (year / 400, year % 400);

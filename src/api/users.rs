@@ -1,4 +1,4 @@
-//! The JSON about users and tokens, as types. Fields are only ever added.
+//! JSON types for users and tokens. Fields are only ever added.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,23 +9,23 @@ use crate::wire::users::{UserEntry, UserQuotas, UserToken};
 /// A user.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UserView {
-    /// Its name.
+    /// The user's name.
     pub user: String,
     /// `admin` or `user`.
     pub role: String,
-    /// Its limits; 0 means none.
+    /// The user's quotas; 0 means unlimited.
     pub quotas: UserQuotas,
-    /// When it was made, in milliseconds since 1970.
+    /// When the user was created, in milliseconds since 1970.
     pub created_ms: u64,
-    /// Its tokens, without their text.
+    /// The user's tokens, without their secrets.
     pub tokens: Vec<TokenView>,
-    /// What its functions may connect to; without it the cluster's setting counts.
+    /// The destinations that the user's functions may connect to. If absent, the cluster's setting
+    /// applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<Vec<String>>,
 }
 
 impl UserView {
-    /// Shows a user.
     pub fn new(name: &Name, user: &UserEntry) -> Self {
         Self {
             user: name.to_string(),
@@ -41,20 +41,20 @@ impl UserView {
 /// The users.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UsersView {
-    /// By name.
+    /// The users, sorted by name.
     pub users: Vec<UserView>,
 }
 
-/// A token, without its text, which nobody keeps.
+/// An API token, without its secret, which the cluster does not store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TokenView {
-    /// Names it, to revoke it.
+    /// The id that identifies the token for revocation.
     pub id: String,
-    /// What people call it.
+    /// A human-readable label.
     pub label: String,
-    /// When it was made, in milliseconds since 1970.
+    /// When it was created, in milliseconds since 1970.
     pub created_ms: u64,
-    /// When it ends, in milliseconds since 1970; 0 means never.
+    /// When it expires, in milliseconds since 1970; 0 means never.
     pub expires_ms: u64,
 }
 
@@ -69,26 +69,26 @@ impl From<&UserToken> for TokenView {
     }
 }
 
-/// A token that was made just now: the only time that its text is told.
+/// A new API token. This is the only response that contains its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NewTokenView {
-    /// Whose it is.
+    /// The user that it belongs to.
     pub user: String,
-    /// Its text.
+    /// The secret token.
     pub token: String,
-    /// What is kept of it.
+    /// The token's metadata.
     pub about: TokenView,
 }
 
-/// Who asks.
+/// The authenticated user.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WhoamiView {
-    /// The user.
+    /// The user's name.
     pub user: String,
     /// `admin` or `user`.
     pub role: String,
-    /// Its limits; 0 means none.
+    /// The user's quotas; 0 means unlimited.
     pub quotas: UserQuotas,
-    /// The id of the token that came with the request; none on a loopback cluster without users.
+    /// The id of the request's token; null on a loopback cluster without users.
     pub token: Option<String>,
 }

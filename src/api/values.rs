@@ -1,4 +1,4 @@
-//! The JSON about values, locks and shards, as types. Fields are only ever added.
+//! JSON types for values, locks and shards. Fields are only ever added.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -18,26 +18,24 @@ pub fn etag(version: ValueVersion) -> String {
 /// A value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ValueView {
-    /// Whose.
+    /// The user that owns the value.
     pub user: String,
-    /// Its name below the user.
+    /// The value's key.
     pub key: String,
-    /// In bytes.
+    /// The size in bytes.
     pub size: u64,
     /// The version, as in the header `ETag`.
     pub etag: String,
-    /// The shard that it is on.
+    /// The shard that stores it.
     #[serde(default)]
     pub shard: u16,
 }
 
 impl ValueView {
-    /// After a write.
     pub fn written(key: &StateKey, written: &WriteOutcome) -> Self {
         Self::new(key, written.len, written.version)
     }
 
-    /// In a list.
     pub fn listed(listed: &ListedValue) -> Self {
         Self::new(&listed.key, listed.stat.len, listed.stat.version)
     }
@@ -53,42 +51,41 @@ impl ValueView {
     }
 }
 
-/// Some values of one user.
+/// A page of one user's values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ValuesView {
-    /// In order of their keys.
+    /// The values, sorted by key.
     pub values: Vec<ValueView>,
-    /// There may be more behind this key: ask with `?after=`.
+    /// The `after` parameter for the next page, if there may be one.
     pub next: Option<String>,
 }
 
-/// All about one value.
+/// The details of a value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct InfoView {
-    /// Whose.
+    /// The user that owns the value.
     pub user: String,
-    /// Its name below the user.
+    /// The value's key.
     pub key: String,
-    /// In bytes.
+    /// The size in bytes.
     pub size: u64,
     /// The version, as in the header `ETag`.
     pub etag: String,
-    /// Differs for each creation of the key.
+    /// Changes whenever the key is recreated.
     pub generation: u64,
-    /// Grows with each change.
+    /// Increases with every change.
     pub seq: u64,
-    /// Elements appended since the last clear.
+    /// The number of elements appended since the last clear.
     pub appended: u64,
-    /// The shard that it is on; none before the shards are founded.
+    /// The shard that stores it; null until the shards are initialized.
     pub shard: Option<ShardView>,
-    /// Copies in the memory of nodes.
+    /// The nodes that cache it in memory.
     pub copies: Vec<CopyView>,
     /// Its global lock, if it is held.
     pub lock: Option<LockView>,
 }
 
 impl InfoView {
-    /// Of a value that is there.
     pub fn new(
         key: &StateKey,
         stat: &ValueStat,
@@ -111,12 +108,12 @@ impl InfoView {
     }
 }
 
-/// A node's copy of a value in memory.
+/// A value that is cached in a node's memory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CopyView {
-    /// Where.
+    /// The node id.
     pub node: String,
-    /// Bytes in memory.
+    /// The number of resident bytes.
     pub bytes: u64,
     /// Whether a running function has it mapped.
     pub mapped: bool,
@@ -131,20 +128,19 @@ impl From<&NodeCopy> for CopyView {
 /// A shard of the state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ShardView {
-    /// Its number.
+    /// The shard number.
     pub shard: u16,
-    /// Grows by one with every new owner.
+    /// Incremented whenever the primary changes.
     pub epoch: u64,
-    /// Who serves it.
+    /// The node that hosts the primary replica.
     pub owner: String,
-    /// Who has every acknowledged write.
+    /// The in-sync replicas, which have every acknowledged write.
     pub in_sync: Vec<String>,
-    /// Who should have a copy; the first should own it.
+    /// The nodes that should host a replica; the first is the preferred primary.
     pub targets: Vec<String>,
 }
 
 impl ShardView {
-    /// Of an entry of the table.
     pub fn new(id: ShardId, shard: &ShardEntry) -> Self {
         let names = |nodes: &[NodeId]| nodes.iter().map(NodeId::to_string).collect();
         Self {
@@ -160,29 +156,29 @@ impl ShardView {
 /// All shards.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ShardsView {
-    /// In order; empty until they are founded.
+    /// The shards in order; empty until they are initialized.
     pub shards: Vec<ShardView>,
 }
 
 /// A global lock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LockView {
-    /// Whose value it is on.
+    /// The user that owns the locked value.
     pub user: String,
-    /// The value's name below the user.
+    /// The value's key.
     pub key: String,
     /// `read` or `write`.
     pub mode: String,
-    /// Who has it.
+    /// The calls that hold the lock.
     pub holders: Vec<HolderView>,
-    /// Who stands in line, the first one first.
+    /// The calls that are waiting for it, in queue order.
     pub waiters: Vec<WaiterView>,
 }
 
-/// A call that has a lock.
+/// A call that holds a lock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HolderView {
-    /// Which.
+    /// The call id.
     pub call: String,
     /// The node that runs it.
     pub node: String,
@@ -193,7 +189,7 @@ pub struct HolderView {
 /// A call that waits for a lock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WaiterView {
-    /// Which.
+    /// The call id.
     pub call: String,
     /// The node that runs it.
     pub node: String,
@@ -226,7 +222,7 @@ impl From<&table::LockSnapshot> for LockView {
 /// Global locks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LocksView {
-    /// In order of their keys.
+    /// The locks, sorted by key.
     pub locks: Vec<LockView>,
 }
 

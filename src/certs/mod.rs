@@ -1,5 +1,6 @@
-//! Certificates of a running cluster: each node keeps its own in step with the authority, and any
-//! node can be asked to rotate all, or the authority. [`rotation`] decides the steps.
+//! Certificate rotation in a running cluster. Any node can start a rotation of the node keys or of
+//! the certificate authority (CA), and each node then renews its own certificate. [`rotation`]
+//! decides the steps.
 
 mod rotation;
 
@@ -16,40 +17,38 @@ use crate::wire::consensus::{CommandResponse, ConsensusCommand};
 use crate::wire::members::{ClusterAuthority, MemberCommand};
 use rotation::{HeldCertificate, RotationStep, RotationView};
 
-/// How often a node looks again after a step that failed.
+/// How often a node checks for a pending or failed step.
 const LOOK: Duration = Duration::from_secs(1);
-/// How long one step may take. A key that a peer has not taken by then is used nevertheless: an
-/// admin who rotates keys may have lost one.
+/// After this time, a new key is used even if a peer has not accepted it, because the old key may
+/// be compromised.
 const STEP: Duration = Duration::from_secs(20);
 
-/// Why certificates were not rotated.
 #[derive(Debug, thiserror::Error)]
 pub enum RotateError {
-    /// Certificates are made elsewhere.
+    /// Certificates are issued externally.
     #[error(
-        "the cluster has no signing key: none of its first nodes had `ca-key.pem` beside its \
-         certificate when it began; make certificates with `faasm cert issue`"
+        "the cluster has no CA key, because no founding node had `ca-key.pem` next to its \
+         certificate; issue certificates with `faasm cert issue`"
     )]
     NoAuthority,
-    /// One change of the authority at a time.
+    /// Only one replacement of the CA can be in progress.
     #[error(
-        "the authority is being replaced: {} still to follow; wait for them, or lock them out with \
-         `faasm cert rotate --finish`", list(.0)
+        "the CA is already being replaced; wait for the remaining nodes ({}), or lock them out \
+         with `faasm cert rotate --finish`", list(.0)
     )]
     UnderWay(Vec<NodeId>),
-    /// There is nothing to finish.
-    #[error("the authority is not being replaced: `faasm cert rotate --authority` begins that")]
+    #[error(
+        "the CA is not being replaced; start a replacement with `faasm cert rotate --authority`"
+    )]
     NotUnderWay,
-    /// The state does not take it.
+    /// The consensus state machine rejected the change.
     #[error("{0}")]
     Refused(String),
-    /// The change could not be made.
     #[error(transparent)]
     Propose(#[from] ProposeError),
-    /// A certificate could not be made.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The new certificate is of no use.
+    /// The transport cannot use the new certificate.
     #[error(transparent)]
     Net(#[from] NetError),
 }
@@ -58,18 +57,18 @@ fn list(nodes: &[NodeId]) -> String {
     nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// What an admin can ask for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RotationKind {
     /// New keys and certificates for all nodes.
     Keys,
-    /// A new authority too.
+    /// A new CA as well.
     Authority,
-    /// End a change of the authority without the nodes that are down.
+    /// Completes a replacement of the CA without the nodes that are down.
     Finish,
 }
 
-/// Rotates certificates and returns the authority's generation. The nodes follow by themselves.
+/// Starts a rotation and returns the CA's generation. Nodes renew their certificates
+/// asynchronously.
 pub async fn rotate(
     consensus: &Consensus,
     net: &Net,
@@ -88,7 +87,7 @@ pub async fn rotate(
         RotationKind::Authority => successor(now)?,
     };
     let generation = next.generation;
-    tracing::info!(generation, ?what, "certificates are rotated");
+    tracing::info!(generation, ?what, "rotating certificates");
     change(consensus, MemberCommand::SetAuthority(next), deadline).await?;
     if what == RotationKind::Authority {
         revoke_join_tokens(consensus, deadline).await?;
@@ -96,13 +95,13 @@ pub async fn rotate(
     Ok(generation)
 }
 
-/// Join tokens name the authority that a new node is to find. Those of the one before are void, and
-/// shall not be listed either.
+/// A join token pins the CA that the new node expects, so tokens for the previous CA are unusable
+/// and should not be listed.
 async fn revoke_join_tokens(consensus: &Consensus, deadline: Instant) -> Result<(), RotateError> {
     for token in consensus.membership().join_tokens() {
         let name = token.hash.name();
         let revoke = ConsensusCommand::Member(MemberCommand::RemoveJoinToken(name));
-        // Whatever it finds: one that is gone meanwhile was used or revoked.
+        // The response is ignored: a token that no longer exists was used or revoked.
         consensus.propose(revoke, deadline).await?;
     }
     Ok(())
@@ -119,13 +118,13 @@ fn successor(now: &ClusterAuthority) -> Result<ClusterAuthority, IdentityError> 
     })
 }
 
-/// What this node and the peers that it is connected to show.
+/// The certificates that this node and its connected peers present.
 pub fn shown(net: &Net) -> Result<Vec<ShownStamp>, IdentityError> {
     let own = net.identity().borrow().shown()?;
     Ok(net.shown().into_iter().chain([own]).collect())
 }
 
-/// The members that are not known to show a certificate of the authority's generation.
+/// The members that are not known to present a certificate of the current generation.
 pub fn behind(membership: &MemberTable, net: &Net) -> Result<Vec<NodeId>, IdentityError> {
     let generation = membership.authority().map_or(0, |authority| authority.generation);
     let shown = shown(net)?;
@@ -146,13 +145,13 @@ async fn change(
     match applied.response {
         CommandResponse::Refused(why) => Err(RotateError::Refused(why)),
         CommandResponse::NotFound => {
-            Err(RotateError::Refused("the node is no member any more".into()))
+            Err(RotateError::Refused("the node is no longer a member".into()))
         }
         _ => Ok(applied),
     }
 }
 
-/// Keeps a node's certificate in step. Ends when consensus does.
+/// Renews this node's certificate whenever the CA's generation changes, until consensus stops.
 pub async fn follow(me: NodeId, dir: PathBuf, net: Net, consensus: Consensus) {
     let mut keeper = CertificateKeeper { me, dir, net, consensus, next: None };
     let mut changes = keeper.consensus.watch_membership();
@@ -166,12 +165,15 @@ pub async fn follow(me: NodeId, dir: PathBuf, net: Net, consensus: Consensus) {
         loop {
             match keeper.step().await {
                 Ok(RotationStep::Rest) => break complaint.clear(),
-                Ok(step) => tracing::debug!(?step, "a step of a rotation is done"),
+                Ok(step) => tracing::debug!(?step, "completed a certificate rotation step"),
                 Err(error) => {
-                    // Said once, and not at every look.
+                    // Log each error once, not on every retry.
                     let why = error.to_string();
                     if why != complaint {
-                        tracing::warn!(error = why, "this node's certificate is not renewed yet");
+                        tracing::warn!(
+                            error = why,
+                            "failed to renew this node's certificate; retrying"
+                        );
                         complaint = why;
                     }
                     break;
@@ -186,12 +188,12 @@ struct CertificateKeeper {
     dir: PathBuf,
     net: Net,
     consensus: Consensus,
-    /// The certificate that is to be used next.
+    /// A certificate that has been issued but is not yet in use.
     next: Option<NodeIdentity>,
 }
 
 impl CertificateKeeper {
-    /// Does one step, and says which.
+    /// Performs the next step and returns it.
     async fn step(&mut self) -> Result<RotationStep, RotateError> {
         if !self.consensus.session_is_live() {
             return Ok(RotationStep::Rest);
@@ -220,7 +222,8 @@ impl CertificateKeeper {
                 self.use_identity(trusting)?;
             }
             RotationStep::Issue => {
-                // What it trusts was saved before: the two files are a pair again.
+                // The CA certificate was saved in an earlier step; this makes the key file match
+                // it.
                 CertificateAuthority::refresh_key(&self.dir, &authority.key_pem)?;
                 self.next = Some(issue(authority, &handover, self.me, &current)?);
             }
@@ -236,18 +239,17 @@ impl CertificateKeeper {
             }
             RotationStep::Keep(key) => {
                 for (peer, why) in self.net.renew(deadline).await {
-                    tracing::warn!(%peer, why, "the peer did not take the new key; its connection \
-                                                is made again");
+                    tracing::warn!(%peer, why, "the peer did not accept the new key; reconnecting");
                 }
                 let keep = MemberCommand::KeepKey { node: self.me, key };
                 change(&self.consensus, keep, Instant::now() + STEP).await?;
-                tracing::info!(generation = authority.generation, "this node has a new key");
+                tracing::info!(generation = authority.generation, "rotated this node's key");
             }
             RotationStep::Complete => {
                 let last = ClusterAuthority { previous: None, ..authority.clone() };
                 let set = MemberCommand::SetAuthority(last);
                 change(&self.consensus, set, deadline).await?;
-                tracing::info!("the authority before is not trusted any more");
+                tracing::info!("the previous CA is no longer trusted");
             }
         }
         Ok(step)
@@ -259,7 +261,8 @@ impl CertificateKeeper {
         Ok(under_way && leads && behind(membership, &self.net)?.is_empty())
     }
 
-    /// On disk first: a node that uses a key that it can forget would be locked out.
+    /// Saves the identity before using it, because a node that lost its key in a crash would be
+    /// locked out.
     fn use_identity(&self, identity: NodeIdentity) -> Result<(), RotateError> {
         let key = identity.key()?;
         identity.save(&self.dir)?;
@@ -274,7 +277,7 @@ fn held(identity: &NodeIdentity) -> Result<HeldCertificate, IdentityError> {
     Ok(HeldCertificate { generation: shown.stamp.generation, key: shown.key })
 }
 
-/// A new certificate for the addresses of the one before.
+/// Issues a certificate for the same addresses as the previous one.
 fn issue(
     authority: &ClusterAuthority,
     handover: &AuthorityHandover,

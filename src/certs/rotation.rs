@@ -1,60 +1,55 @@
-//! What a node does next about its certificate: a pure decision.
+//! The pure decision of a node's next step in a certificate rotation.
 //!
-//! Each certificate says with which generation of the authority it was made. An admin who wants
-//! new keys raises the generation; each node sees that its own is older, and goes through the
-//! steps one by one, from whatever it finds: so a crash between two of them loses nothing.
+//! Each certificate records the CA generation at which it was issued. A rotation increments the
+//! generation, and each node with an older certificate renews it. Every step is derived from the
+//! current state alone, so a node resumes correctly after a crash between steps.
 
 use crate::wire::members::KeyHash;
 
-/// A certificate, as far as it matters here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HeldCertificate {
-    /// The authority's generation when it was made.
+    /// The CA generation at which it was issued.
     pub generation: u64,
-    /// Its key.
     pub key: KeyHash,
 }
 
-/// What a node knows when it decides.
+/// The inputs to the decision.
 #[derive(Debug, Clone)]
 pub struct RotationView<'a> {
-    /// The authority's generation now.
+    /// The CA's current generation.
     pub generation: u64,
-    /// What is to be trusted, in PEM.
+    /// The CA certificates that nodes should trust, in PEM.
     pub trusted: &'a str,
-    /// What this node trusts, in PEM.
+    /// The CA certificates that this node currently trusts, in PEM.
     pub trusts: &'a str,
     /// The keys that are registered for this node.
     pub keys: &'a [KeyHash],
     /// The certificate in use.
     pub current: HeldCertificate,
-    /// The one that is to replace it.
+    /// Its replacement, once issued.
     pub next: Option<HeldCertificate>,
-    /// Whether this node is to end a change of the authority: it leads, and all members are known
-    /// to show certificates of this generation.
+    /// Whether this node should complete a replacement of the CA: it is the leader, and all members
+    /// are known to present certificates of the current generation.
     pub completes: bool,
 }
 
-/// What to do.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RotationStep {
-    /// Nothing.
     Rest,
-    /// Trust what is to be trusted.
+    /// Install the current CA certificates.
     Trust,
-    /// Make a new key and certificate.
+    /// Generate a new key and certificate.
     Issue,
     /// Register a key.
     Register(KeyHash),
     /// Use the new certificate.
     Switch,
-    /// Prove the key to the peers, then let no other one be registered.
+    /// Prove the key to the peers, then unregister all other keys.
     Keep(KeyHash),
-    /// Trust the authority before no longer.
+    /// Stop trusting the previous CA.
     Complete,
 }
 
-/// The next step.
 pub fn next(view: &RotationView<'_>) -> RotationStep {
     if view.trusts != view.trusted {
         return RotationStep::Trust;
@@ -63,7 +58,8 @@ pub fn next(view: &RotationView<'_>) -> RotationStep {
     if view.keys.is_empty() {
         return RotationStep::Register(view.current.key);
     }
-    // Others are registered: this one was revoked, and registering it is not for its holder.
+    // Only other keys are registered, so this one was revoked. Its holder must not register it
+    // again.
     if !view.keys.contains(&view.current.key) {
         return RotationStep::Rest;
     }

@@ -1,4 +1,4 @@
-//! This node's answers, to its own gateway and to peers.
+//! Serves monitoring queries from this node's gateway and from peers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,12 +15,11 @@ use crate::net::{Inbound, Peer, Replier};
 use crate::wire::monitor::{MonitorRequest, NodeUsage, SpanQuery, SpanSet};
 use crate::wire::{MalformedMessage, decode};
 
-/// Searches that may wait for their turn.
 const WAITING: usize = 256;
-/// How long one may wait: after that, whoever asked has nearly given up.
+/// After this time in the queue, the requester is about to time out.
 const WAIT: Duration = Duration::from_millis(1500);
 
-/// What this node knows. Cheap to clone.
+/// This node's spans and usage. Cheap to clone.
 #[derive(Clone)]
 pub struct LocalMonitor {
     me: NodeId,
@@ -28,7 +27,7 @@ pub struct LocalMonitor {
     living: Arc<dyn LivingCalls>,
     usage: watch::Receiver<NodeUsage>,
     queue: Arc<Semaphore>,
-    /// One search at a time: however many people watch, they take one core at most.
+    /// Allows one search at a time, so that monitoring uses at most one core.
     turn: Arc<Semaphore>,
     runtime: Handle,
 }
@@ -49,15 +48,17 @@ impl LocalMonitor {
         self.usage.borrow().clone()
     }
 
-    /// The spans here that fit a query; `None` when too many ask.
+    /// Returns the local spans that match a query, or `None` if the node is overloaded with
+    /// queries.
     pub async fn spans(&self, query: SpanQuery) -> Option<SpanSet> {
         let _place = self.queue.try_acquire().ok()?;
         let turn = tokio::time::timeout(WAIT, self.turn.clone().acquire_owned()).await.ok()?;
         let this = self.clone();
-        // A search takes milliseconds, which the control runtime does not have.
+        // A search takes milliseconds, which is too long to block the control runtime.
         let search = self.runtime.spawn_blocking(move || {
             let _turn = turn;
-            // The living first: a call that ends in between is found twice, and not missed.
+            // Read active calls first, so that a call that finishes in between is found twice
+            // instead of missed.
             let living = this.living.spans(&query);
             let blocks = this.ended.blocks(query.user.as_deref());
             let ended = blocks.iter().flat_map(|block| &block.spans);
@@ -82,7 +83,7 @@ impl Inbound for LocalMonitor {
                 self.runtime.spawn(async move {
                     match this.spans(query).await {
                         Some(spans) => reply.send(&spans, Bytes::new()),
-                        None => reply.fail("too many searches for spans wait"),
+                        None => reply.fail("too many span queries are queued"),
                     }
                 });
             }

@@ -1,8 +1,8 @@
-//! The spans of calls that ended on this node, within a limit of bytes.
+//! A size-limited log of the spans of calls that finished on this node.
 //!
-//! Each user has two queues: one for jobs and ranks, one for other calls. The largest queue loses
-//! its oldest spans first, so a flood of calls displaces neither other users' spans nor jobs. Spans
-//! are kept in shared blocks, which readers search without holding the lock.
+//! Each user has two queues: one for jobs and ranks, and one for other calls. Eviction removes the
+//! oldest spans of the largest queue, so a flood of calls displaces neither other users' spans nor
+//! jobs. Spans are stored in shared blocks, which readers search without holding the lock.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use super::otlp::OtlpExporter;
 use super::span::{CallSpan, SpanRole};
 use crate::id::Name;
 
-/// Spans in a block: dropping one takes a few microseconds.
+/// Small enough that dropping a block takes only a few microseconds.
 const BLOCK: usize = 64;
 
-/// Spans in the order of their ends.
+/// Spans in order of completion.
 #[derive(Clone, Default)]
 pub(super) struct SpanBlock {
     pub spans: Vec<CallSpan>,
@@ -54,7 +54,7 @@ impl SpanQueue {
     }
 }
 
-/// Calls that ended since the node started.
+/// The number of calls that have finished since the node started.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct EndCounts {
     pub all: u64,
@@ -81,7 +81,6 @@ impl SpanQueues {
     }
 }
 
-/// Where calls leave their spans when they end.
 pub struct SpanLog {
     limit: usize,
     queues: Mutex<SpanQueues>,
@@ -94,7 +93,8 @@ impl SpanLog {
         Arc::new(Self { limit, queues: Mutex::default(), exporter })
     }
 
-    /// A call ended here. Callable from any thread; waits for no reader and no collector.
+    /// Records a finished call. It may be called from any thread, and never waits for a search or
+    /// the collector.
     pub fn record(&self, span: CallSpan) {
         if let Some(exporter) = &self.exporter {
             exporter.offer(&span);
@@ -109,7 +109,7 @@ impl SpanLog {
         queues.shrink_to(self.limit);
     }
 
-    /// What is kept now of one user, or of all.
+    /// Returns a snapshot of the blocks of one user, or of all users.
     pub(super) fn blocks(&self, user: Option<&str>) -> Vec<Arc<SpanBlock>> {
         let queues = self.queues.lock();
         let wanted = |name: &Name| user.is_none_or(|user| user == name.as_str());

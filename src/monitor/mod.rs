@@ -1,15 +1,15 @@
-//! What people watch: where and when calls ran, and how busy the nodes are.
+//! Monitoring: where and when calls ran, and the resource usage of nodes.
 //!
-//! Each node keeps the spans of the calls that ran on it, in memory. Nothing is sent to other nodes
-//! until somebody asks; then the node that was asked collects the parts.
+//! Each node keeps the spans of its own calls in memory. Nodes exchange nothing until a client
+//! sends a query; the node that serves it then gathers the results from its peers.
 //!
-//! | file | what it decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `span`, `log` | what is kept of a call, and what is dropped first |
-//! | `select` | which spans answer a query, and how the answers of nodes add up |
-//! | `usage` | what is measured of a node |
-//! | `local` | how this node answers |
-//! | [`otlp`] | how spans reach a collector of OpenTelemetry |
+//! | `span`, `log` | what is recorded about a call, and eviction |
+//! | `select` | filters spans and merges the results of nodes |
+//! | `usage` | samples a node's resource usage |
+//! | `local` | serves queries on this node |
+//! | [`otlp`] | exports spans to an OpenTelemetry collector |
 
 mod local;
 mod log;
@@ -39,35 +39,31 @@ use crate::scheduler::Scheduler;
 use crate::wire::decode;
 use crate::wire::monitor::{MonitorRequest, NodeUsage, SpanQuery, SpanSet, SpanSubject};
 
-/// How long another node may take to answer: people rather see the rest without it.
+/// How long to wait for a peer. A partial result is more useful than a late one.
 const ASK_TIME: Duration = Duration::from_secs(2);
 
-/// What the component is started with.
 pub struct MonitorSetup {
-    /// This node.
     pub me: NodeId,
-    /// Its data directory, whose disk is measured.
+    /// The data directory, whose disk usage is sampled.
     pub dir: PathBuf,
-    /// Connections.
     pub net: Net,
-    /// Knows how many calls run and wait.
+    /// Provides the number of running and queued calls.
     pub scheduler: Scheduler,
-    /// The calls that ended here.
+    /// The spans of finished calls.
     pub ended: Arc<SpanLog>,
-    /// The calls that live here.
+    /// The spans of queued and running calls.
     pub living: Arc<dyn LivingCalls>,
 }
 
-/// Spans of all nodes.
+/// The merged result of a span query.
 #[derive(Debug)]
 pub struct ClusterSpans {
-    /// What was found.
     pub found: SpanSet,
-    /// Nodes that did not answer.
+    /// The nodes that did not respond.
     pub silent: Vec<NodeId>,
 }
 
-/// Handle of the component. Cheap to clone.
+/// A handle to the monitor. Cheap to clone.
 #[derive(Clone)]
 pub struct Monitor {
     me: NodeId,
@@ -78,7 +74,7 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    /// Starts the component on the control runtime, and begins to answer peers.
+    /// Starts sampling on the control runtime, and registers the service for peers.
     pub fn start(setup: MonitorSetup) -> anyhow::Result<Self> {
         let MonitorSetup { me, dir, net, scheduler, ended, living } = setup;
         let sampler = UsageSampler::new(dir, scheduler, ended.clone())?;
@@ -89,7 +85,7 @@ impl Monitor {
         Ok(Self { me, net, local, ended, sampler })
     }
 
-    /// Stops measuring. Spans that wait for a collector get `grace` to reach it.
+    /// Stops sampling, and waits up to `grace` for queued spans to be exported.
     pub async fn stop(&self, grace: Duration) {
         self.sampler.abort();
         if let Some(exporter) = self.ended.exporter() {
@@ -97,7 +93,8 @@ impl Monitor {
         }
     }
 
-    /// The spans that fit a query. A chained call stands for the whole tree that it is in.
+    /// Returns the spans that match a query. A query for a chained call returns its whole call
+    /// tree.
     pub async fn spans(&self, query: SpanQuery) -> ClusterSpans {
         let spans = self.collect(&query).await;
         match (query.subject, spans.found.rows.first()) {
@@ -108,7 +105,7 @@ impl Monitor {
         }
     }
 
-    /// The usage of each node that answers.
+    /// Returns the usage of each node that responds.
     pub async fn usage(&self) -> Vec<(NodeId, NodeUsage)> {
         let answers = self.ask_peers(&MonitorRequest::Usage).await.into_iter();
         let others = answers.filter_map(|(node, head)| Some((node, decode("usage", &head?).ok()?)));

@@ -1,4 +1,4 @@
-//! Which spans answer a query, and how the answers of nodes add up.
+//! Selects the spans that match a query, and merges the results of several nodes.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,11 @@ use crate::wire::calls::CallTimes;
 use crate::wire::jobs::JobTraffic;
 use crate::wire::monitor::{SpanQuery, SpanRow, SpanSet, SpanSubject, TrafficMatrix};
 
-/// Bytes of rows in one node's answer. The rest of a message is room for a full matrix.
+/// The limit for the rows in one node's response. The rest of the message is reserved for a full
+/// traffic matrix.
 const ROW_BYTES: usize = MAX_HEAD - (160 << 10);
 
-/// The answer of the node that has these spans. A call that just ended may be among them twice.
+/// Evaluates a query over one node's spans. A call that has just finished may occur in them twice.
 pub fn answer<'a>(
     me: NodeId,
     query: &SpanQuery,
@@ -35,7 +36,6 @@ pub fn answer<'a>(
     }
 }
 
-/// The answers of several nodes as one.
 pub fn merge(query: &SpanQuery, parts: Vec<SpanSet>) -> SpanSet {
     let mut all = SpanSet::default();
     let mut matrices = Vec::new();
@@ -55,7 +55,8 @@ fn is_asked_for(query: &SpanQuery, span: &CallSpan) -> bool {
         && span.times.accepted_us >= query.since_us
 }
 
-/// A tree is cut at its leaves, so that each call that is left still has its parent.
+/// The sort key. Truncating a tree in this order drops leaves first, so every remaining call keeps
+/// its parent.
 fn order(query: &SpanQuery, depth: u32, times: CallTimes) -> (u32, u64) {
     match query.subject {
         SpanSubject::Tree(_) => (depth, times.accepted_us),
@@ -82,7 +83,7 @@ fn matrix_of(rank: &RankSpan) -> TrafficMatrix {
     TrafficMatrix { epoch: rank.epoch, ranks: rank.ranks, cells: cells.collect() }
 }
 
-/// The sum of the parts that are of the newest try at the job.
+/// Sums the matrices that belong to the job's latest attempt.
 fn sum(parts: Vec<TrafficMatrix>) -> Option<TrafficMatrix> {
     let (epoch, ranks) = parts.iter().map(|part| (part.epoch, part.ranks)).max()?;
     let mut cells = BTreeMap::new();

@@ -1,4 +1,5 @@
-//! A span: one try of a call on this node. That of a plain call is made without an allocation.
+//! A span describes one attempt of a call on this node. Creating the span of a plain call does not
+//! allocate.
 
 use std::collections::BTreeMap;
 
@@ -9,56 +10,46 @@ use crate::wire::jobs::SentTraffic;
 use crate::wire::monitor::{SpanQuery, SpanRow, TrafficMatrix};
 use crate::wire::mpi::RankSeat;
 
-/// Characters of an error that a row has; the call's record has all of them.
+/// Error details in a row are truncated to this length; the call's record has the full text.
 const ROW_DETAIL: usize = 200;
 
-/// Whoever knows the calls that have not ended yet.
+/// A source of spans for calls that have not finished.
 pub trait LivingCalls: Send + Sync {
-    /// The spans so far of the calls on this node that [fit](SpanQuery::fits) a query.
+    /// Returns the partial spans of the calls on this node that [match](SpanQuery::fits) a query.
     fn spans(&self, query: &SpanQuery) -> Vec<CallSpan>;
 }
 
-/// One try of a call on this node.
 #[derive(Debug, Clone)]
 pub struct CallSpan {
-    /// The call.
     pub call: CallId,
     /// The root of its tree.
     pub root: CallId,
-    /// The call that chained it.
     pub parent: Option<CallId>,
-    /// Calls above it.
+    /// The depth in the call tree; 0 for a root.
     pub depth: u32,
     /// W3C trace id of its tree.
     pub trace: u128,
-    /// The client's span above the root; 0 for none.
+    /// The id of the client's span that is the parent of the root; 0 for none.
     pub caller_span: u64,
-    /// Which try.
     pub attempt: Attempt,
-    /// Its function.
     pub key: FunctionKey,
-    /// Where it began in that.
     pub entry: CallEntry,
-    /// What it is.
     pub role: SpanRole,
-    /// When; 0 for what has not happened.
     pub times: CallTimes,
-    /// How it ended; `None` while it lives.
+    /// `None` until the call finishes.
     pub result: Option<Result<u8, CallError>>,
 }
 
-/// What the call of a span is.
 #[derive(Debug, Clone)]
 pub enum SpanRole {
     /// A call of a function.
     Plain,
-    /// An MPI job of so many ranks.
+    /// An MPI job with this number of ranks.
     Job(u32),
-    /// A rank of one.
+    /// A rank of an MPI job.
     Rank(Box<RankSpan>),
 }
 
-/// What a span has of a rank.
 #[derive(Debug, Clone)]
 pub struct RankSpan {
     pub(super) rank: u32,
@@ -70,7 +61,7 @@ pub struct RankSpan {
 }
 
 impl SpanRole {
-    /// A rank, with what it has sent and the call of MPI in which it waits.
+    /// Describes a rank with its traffic and the MPI function in which it is blocked.
     pub fn rank(seat: &RankSeat, sent: &[SentTraffic], waits_in: Option<&'static str>) -> Self {
         let ranks = u32::try_from(seat.nodes.len()).unwrap_or(u32::MAX);
         let group = TrafficMatrix::group(ranks);
@@ -87,7 +78,7 @@ impl SpanRole {
 }
 
 impl CallSpan {
-    /// `user/name`; of a chained pointer `user/name@index`.
+    /// Returns `user/name`, or `user/name@index` for a chained function pointer.
     pub(super) fn function(&self) -> String {
         match self.entry {
             CallEntry::Main => self.key.to_string(),
@@ -109,14 +100,14 @@ impl CallSpan {
         }
     }
 
-    /// The memory that it takes.
+    /// The span's memory footprint.
     pub(super) fn bytes(&self) -> usize {
         let error = self.result.as_ref().and_then(|result| result.as_ref().err());
         let rank = self.rank().map(|rank| size_of::<RankSpan>() + size_of_val(&rank.sent[..]));
         size_of::<Self>() + error.map_or(0, |error| error.detail.len()) + rank.unwrap_or(0)
     }
 
-    /// As other nodes are told of it.
+    /// Converts the span to its wire format.
     pub(super) fn row(&self, node: NodeId) -> SpanRow {
         let shortened = |error: &CallError| {
             CallError::new(error.code, error.detail.chars().take(ROW_DETAIL).collect::<String>())

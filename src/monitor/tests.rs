@@ -1,4 +1,4 @@
-//! What is kept of spans, and what queries find.
+//! Tests of span retention and queries.
 
 use super::*;
 use crate::errno::{CallError, Errno};

@@ -14,10 +14,9 @@ use crate::scheduler::Scheduler;
 use crate::wire::monitor::NodeUsage;
 
 const PERIOD: Duration = Duration::from_secs(1);
-/// Samples that are kept, so that a page that was just opened has a curve to show.
+/// The number of samples that are kept, so that the web UI can draw a graph as soon as it opens.
 const HISTORY: usize = 60;
 
-/// Takes the samples.
 pub struct UsageSampler {
     dir: PathBuf,
     scheduler: Scheduler,
@@ -40,7 +39,7 @@ impl UsageSampler {
         Ok(Self { dir, scheduler, ended, system: System::new()?, started, last, usage })
     }
 
-    /// The newest sample.
+    /// Subscribes to the latest sample.
     pub fn watch(&self) -> watch::Receiver<NodeUsage> {
         self.usage.subscribe()
     }

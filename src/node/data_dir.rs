@@ -17,7 +17,7 @@ pub enum ExposedDirectory {
     #[error("{} is shared with other users, so its mode was not set to 0700; use a dedicated data directory", .0.display())]
     Shared(PathBuf),
     /// It belongs to another user, or its file system has no modes.
-    #[error("the mode of {} could not be set to 0700, so other users may be able to read it: {}", .0.display(), .1)]
+    #[error("failed to set the mode of {} to 0700, so other users may be able to read it: {}", .0.display(), .1)]
     Io(PathBuf, io::Error),
 }
 
@@ -38,7 +38,7 @@ pub fn make_private(dir: &Path) -> Result<(), ExposedDirectory> {
     fs::set_permissions(dir, Permissions::from_mode(PRIVATE)).map_err(failed)
 }
 
-/// The same with a warning in the log. A node that ran with such a directory must still start.
+/// Like [`make_private`], but only logs a failure, because an existing node must still start.
 pub(super) fn make_private_or_warn(dir: &Path) {
     if let Err(error) = make_private(dir) {
         tracing::warn!("{error}");

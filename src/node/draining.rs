@@ -1,5 +1,5 @@
-//! What a node does when an admin takes it out of service, and puts it back: it takes no new calls,
-//! and its blobs go to other nodes. Its vote is taken by the leader.
+//! Draining: the node stops accepting calls and moves its blobs to other nodes. The Raft leader
+//! separately demotes it from voter.
 
 use std::time::{Duration, Instant};
 
@@ -9,10 +9,10 @@ use tokio::task::AbortHandle;
 use crate::blobs::Blobs;
 use crate::scheduler::Scheduler;
 
-/// How long one attempt to give the blobs away may last; then it begins again.
+/// The time limit of one attempt to move the blobs, and the interval between attempts.
 const ATTEMPT: Duration = Duration::from_secs(60);
 
-/// Whether this node drains, and what is under way for it.
+/// Applies the node's drain state, and owns the task that moves its blobs.
 pub(super) struct DrainMode {
     scheduler: Scheduler,
     blobs: Blobs,
@@ -21,12 +21,11 @@ pub(super) struct DrainMode {
 }
 
 impl DrainMode {
-    /// In service.
     pub fn new(scheduler: Scheduler, blobs: Blobs, control: Handle) -> Self {
         Self { scheduler, blobs, control, leaving: None }
     }
 
-    /// Begins to drain, or stops it.
+    /// Starts or cancels draining.
     pub fn set(&mut self, draining: bool) {
         self.scheduler.set_draining(draining);
         match (draining, self.leaving.take()) {
@@ -53,10 +52,12 @@ async fn leave(blobs: Blobs) {
     loop {
         let until = Instant::now() + ATTEMPT;
         match blobs.leave(until).await {
-            Ok(()) => return tracing::info!("all blobs of this node are elsewhere"),
-            Err(error) => tracing::warn!(%error, "the blobs of this node are not elsewhere yet"),
+            Ok(()) => return tracing::info!("moved all blobs to other nodes"),
+            Err(error) => {
+                tracing::warn!(%error, "failed to move all blobs to other nodes; retrying")
+            }
         }
-        // An attempt that failed at once is not made again at once.
+        // Avoid a tight loop if an attempt fails immediately.
         tokio::time::sleep_until(until.into()).await;
     }
 }

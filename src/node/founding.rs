@@ -1,4 +1,4 @@
-//! How a cluster begins: what its first leader makes everybody know.
+//! The command with which the first leader bootstraps a cluster.
 
 use std::path::Path;
 
@@ -8,8 +8,8 @@ use crate::consensus::membership::members::configured;
 use crate::net::CertificateAuthority;
 use crate::wire::members::{ClusterAuthority, MemberCommand, TokenHash};
 
-/// The founding command of a cluster: its nodes, the first admin, and the authority if its key is
-/// beside the node's certificate.
+/// Builds the command from the configured nodes, the first admin and, if its key is in `certs`, the
+/// CA.
 pub(super) fn of(cluster: &ClusterConfig, certs: &Path) -> MemberCommand {
     let authority = CertificateAuthority::load(certs).ok().map(|ca| ClusterAuthority {
         generation: 1,

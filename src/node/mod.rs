@@ -1,22 +1,22 @@
-//! One node: its components, started in order, and stopped in the reverse one.
+//! Starts and stops the components of one node.
 //!
-//! This runs on the *control* runtime. ARCHITECTURE.md lists all threads of a node.
+//! This code runs on the *control* runtime. ARCHITECTURE.md lists all threads of a node.
 //!
-//! The node is the root of the supervision tree. Its children, in the order of their start; each
-//! has its own table of what is below it.
+//! The node is the root of the supervision tree. The table lists its children in start order; each
+//! child documents its own subtree.
 //!
 //! | child | on failure | on shutdown |
 //! |---|---|---|
-//! | [`Net`] | peers are supervised; a failed one is dialed again | 9th: flushes, tells the peers, closes |
-//! | [`Consensus`] | started again from disk, a few times; a disk that fails [ends the node](Node::ends) | 6th: ends its session, syncs its log |
-//! | [`Blobs`] | a failed round of repair is run again | 8th: ends repair |
-//! | [`Functions`] | the call of a failed actor ends with `FAASM_EFAILED`, the actor is replaced | last, with what still runs |
-//! | [`Scheduler`] | started again; its books survive | 5th: ends its reports |
-//! | [`State`] | a damaged copy is made again from the others; its thread is started again, a few times; then [the node ends](Node::ends) | 7th: ends its thread |
-//! | [`Worlds`] | keeps no task but one that follows the peers | 7th: ends that |
-//! | [`CallService`] | started again; its tables survive | 1st: takes no more, gives the living their grace; 4th: ends its clock |
-//! | [`Monitor`] | spans that a collector does not take are dropped | 3rd: sends the spans that wait |
-//! | gateway | a failed request is answered with 500 | 1st: its answers close their connections; 2nd: takes no more, ends what is open |
+//! | [`Net`] | peers are supervised; a failed connection is redialed | 9th: flushes, notifies peers, closes |
+//! | [`Consensus`] | restarts from disk a few times; a disk failure [stops the node](Node::ends) | 6th: closes its session, syncs its log |
+//! | [`Blobs`] | a failed repair round is retried | 8th: stops repair |
+//! | [`Functions`] | a failed actor is replaced, and its call fails with `FAASM_EFAILED` | last, with any remaining guests |
+//! | [`Scheduler`] | restarts; its accounting survives | 5th: stops load reports |
+//! | [`State`] | a damaged replica is rebuilt; the thread restarts a few times, then [the node stops](Node::ends) | 7th: stops its thread |
+//! | [`Worlds`] | has only a task that watches peers | 7th: stops that task |
+//! | [`CallService`] | restarts; its tables survive | 1st: rejects new calls, waits for running ones; 4th: stops its timer |
+//! | [`Monitor`] | spans that the collector does not accept are dropped | 3rd: exports queued spans |
+//! | gateway | a failed request gets status 500 | 1st: disables keep-alive; 2nd: stops accepting, closes connections |
 
 mod data_dir;
 mod draining;
@@ -60,22 +60,21 @@ use self::draining::DrainMode;
 use crate::wire::load::MAX_MODULES;
 use crate::wire::members::KeyHash;
 
-/// The folder of a node's certificate, below its data folder.
+/// The subdirectory of the data directory that holds the node's certificate.
 pub const TLS_DIR: &str = "certs";
 
-/// The folder of a node's log, below its data folder.
 const RAFT_DIR: &str = "raft";
-/// The directories of the other components.
+/// The subdirectories of the other components.
 const BLOBS_DIR: &str = "blobs";
 const COMPILED_DIR: &str = "compiled";
 const STATE_DIR: &str = "state";
 const SPILL_DIR: &str = "spill";
-/// The part of the machine's memory that copies of files may take.
+/// The file cache may use the machine's memory divided by this number.
 const FILES: u64 = 8;
 
-/// How often the root looks whether a child has failed for good.
+/// How often the node checks whether it was removed or a component has failed permanently.
 const LOOK: Duration = Duration::from_millis(500);
-/// How often it is looked for what no tree of files needs.
+/// The interval of garbage collection for file trees.
 const SWEEP: Duration = Duration::from_secs(6 * 3600);
 
 /// A running node.
@@ -84,36 +83,38 @@ pub struct Node {
     worlds: Worlds,
     calls: Supervised,
     gateway: GatewayServer,
-    /// What follows the members: connections, certificates.
+    /// Tasks that track membership and certificates, and collect garbage.
     following: Vec<AbortHandle>,
 }
 
-/// Why a node ends by itself.
+/// Why a node stops without being asked to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NodeEnding {
-    /// It cannot keep its promises any more.
+    /// Consensus or the state store has failed permanently.
     Failed(String),
     /// The cluster has removed it.
     Removed,
 }
 
 impl Node {
-    /// Starts a node: returns once it listens; it may not have a quorum yet (`/readyz` says).
+    /// Starts a node and returns once it is listening. It may not have a quorum yet; `/readyz`
+    /// reports that.
     pub async fn start(config: NodeConfig) -> anyhow::Result<Self> {
         describe_metrics();
         let me = config.node;
         let address = config.cluster.node(me).with_context(|| {
-            format!("{me} is not among the nodes of cluster `{}`", config.cluster.name)
+            format!("node {me} is not in the configuration of cluster `{}`", config.cluster.name)
         })?;
         let cluster = config.cluster.cluster_id().context(
-            "the cluster's configuration has no valid `id`; `faasm cluster up` draws one",
+            "the cluster configuration has no valid `id`; `faasm cluster up` generates one",
         )?;
         let (quic, http) = (address.quic, address.http);
         let dir = &config.data_dir;
-        // Before anything is founded: a cluster that nobody could enter is not to be.
+        // Check this before bootstrapping, to avoid creating a cluster that nobody can log in to.
         let new = config.cluster.founders().contains(&me) && !dir.join(RAFT_DIR).exists();
         gateway::check(http, config.cluster.admin_token_hash.is_some() || !new)?;
-        std::fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
+        std::fs::create_dir_all(dir)
+            .with_context(|| format!("failed to create {}", dir.display()))?;
         data_dir::make_private_or_warn(dir);
         let incarnation = crate::consensus::membership::identity::load_and_bump(dir, me, cluster)?;
         let identity = NodeIdentity::load(&dir.join(TLS_DIR))?;
@@ -160,22 +161,21 @@ impl Node {
             control.spawn(shown).abort_handle(),
             control.spawn(sweep_trees(&handles)).abort_handle(),
         ];
-        tracing::info!(node = %me, %incarnation, %quic, %http, "the node runs");
+        tracing::info!(node = %me, %incarnation, %quic, %http, "node started");
         Ok(Self { handles, worlds, calls, gateway, following })
     }
 
-    /// Its handles.
     pub fn handles(&self) -> &NodeHandles {
         &self.handles
     }
 
-    /// Where its HTTP API listens.
+    /// The address of the HTTP API.
     pub fn http(&self) -> SocketAddr {
         self.gateway.local_addr()
     }
 
-    /// Waits until the node is to end, and says why: its part of consensus is over until it is
-    /// started again, or it was removed. It takes no calls by then.
+    /// Waits until the node must stop, because it was removed or a component failed permanently. By
+    /// then it no longer accepts calls.
     pub async fn ends(&self) -> NodeEnding {
         let mut looks = tokio::time::interval(LOOK);
         loop {
@@ -190,14 +190,14 @@ impl Node {
         }
     }
 
-    /// Whether the state says so, or, of a node that the state does not reach any more, a peer.
+    /// Checks the membership table or, for a node without a session, what its peers report.
     fn was_removed(&self) -> bool {
         let NodeHandles { node, consensus, net, .. } = &self.handles;
         consensus.membership().was_removed(*node)
             || (!consensus.session_is_live() && net.was_removed())
     }
 
-    /// Stops it: no new calls, running ones get `grace` to end, then everything closes.
+    /// Rejects new calls, gives running calls `grace` to finish, and then stops all components.
     pub async fn stop(self, grace: Duration) {
         let close = Duration::from_secs(1);
         self.following.iter().for_each(AbortHandle::abort);
@@ -220,7 +220,7 @@ pub fn has_started(dir: &std::path::Path) -> bool {
     crate::consensus::membership::identity::is_of_a_node(dir)
 }
 
-/// Removes what nobody needs of trees of files, now and then.
+/// Periodically deletes the values that no file tree refers to.
 fn sweep_trees(handles: &NodeHandles) -> impl Future<Output = ()> + use<> {
     let records = handles.records.clone();
     let knows = move |job| -> BoxFuture<'static, bool> {
@@ -234,24 +234,24 @@ fn sweep_trees(handles: &NodeHandles) -> impl Future<Output = ()> + use<> {
         loop {
             tokio::time::sleep(SWEEP).await;
             let removed = sweep.look().await;
-            tracing::debug!(removed, "looked for values that no tree of files needs");
+            tracing::debug!(removed, "collected garbage from file trees");
         }
     }
 }
 
-/// Shows clients the certificate that the connections between nodes show.
+/// Keeps the gateway's TLS certificate the same as the one that the node presents to peers.
 async fn show_identity(net: Net, tls: Option<ClientTls>) {
     let Some(tls) = tls else { return };
     let mut identity = net.identity();
     while identity.changed().await.is_ok() {
         let now = identity.borrow_and_update().clone();
         if let Err(error) = tls.set_identity(&now) {
-            tracing::warn!(%error, "clients are still shown the certificate before");
+            tracing::warn!(%error, "failed to update the gateway's certificate; still using the previous one");
         }
     }
 }
 
-/// Installs the recorder before any component takes a handle from it, and says what is counted.
+/// Installs the recorder before any component takes a handle from it, and describes the metrics.
 fn describe_metrics() {
     let _ = crate::telemetry::init_metrics();
     crate::net::metrics::describe();

@@ -1,4 +1,4 @@
-//! Where functions get their modules, and where artifacts go: the blob store and the registry.
+//! Loads modules from the blob store, and publishes compiled artifacts there and in the registry.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,12 +12,11 @@ use crate::id::BlobHash;
 use crate::instance::ModuleSource;
 use crate::wire::consensus::ConsensusCommand;
 
-/// How long a module may take to arrive from another node.
+/// The time limit for fetching a module from another node.
 const FETCH_TIME: Duration = Duration::from_secs(30);
-/// How long an artifact may take to be stored and recorded; nobody waits for it.
+/// The time limit for storing and registering an artifact in the background.
 const RECORD_TIME: Duration = Duration::from_secs(60);
 
-/// The blob store and the registry, as functions see them.
 pub(super) struct RegistryModules {
     consensus: Consensus,
     blobs: Blobs,
@@ -50,11 +49,13 @@ impl ModuleSource for RegistryModules {
             let deadline = Instant::now() + RECORD_TIME;
             let stored = match self.blobs.put(artifact, deadline).await {
                 Ok(hash) => hash,
-                Err(error) => return tracing::warn!(%wasm, %error, "an artifact was not stored"),
+                Err(error) => {
+                    return tracing::warn!(%wasm, %error, "failed to store a compiled artifact");
+                }
             };
             let command = ConsensusCommand::RecordArtifact { wasm, engine, artifact: stored };
             if let Err(error) = self.consensus.propose(command, deadline).await {
-                tracing::warn!(%wasm, %error, "an artifact was not recorded");
+                tracing::warn!(%wasm, %error, "failed to register a compiled artifact");
             }
         });
     }

@@ -1,8 +1,8 @@
-//! Which nodes this one talks to: the members, as far as it knows them.
+//! Derives this node's set of peers from the membership.
 //!
-//! A node that was away knows an old list. Until it has caught up (its session is open then) it
-//! talks to all that it ever heard of and that were not removed, and what it heard last is kept on
-//! disk: when it starts again, those that it began with may be gone.
+//! A node that was offline has a stale membership. Until it has caught up and opened its session,
+//! it connects to every node that it knows of and that was not removed. The latest membership is
+//! cached on disk, because the originally configured nodes may be gone by the next start.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,13 +18,10 @@ use crate::id::NodeId;
 use crate::net::{Net, PeerSpec};
 use crate::wire::members::{ClusterMember, KeyHash};
 
-/// Name of the file in the data directory.
 const FILE: &str = "members.json";
-/// Format of the file.
 const FORMAT: u32 = 1;
-/// Largest file read, in bytes.
 const MAX_FILE: u64 = 1 << 20;
-/// How often the session is looked at, which says whether the list is current.
+/// How often to check the session, which shows whether the membership is current.
 const LOOK: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +37,7 @@ struct MembersFile {
     members: Vec<KnownMembers>,
 }
 
-/// The peers to begin with: those heard of last, else those of the configuration.
+/// The initial peers: the configured nodes, overridden and extended by the cached membership.
 pub(super) fn at_start(me: NodeId, dir: &Path, cluster: &ClusterConfig) -> Vec<PeerSpec> {
     let known = read(&dir.join(FILE)).unwrap_or_default();
     let configured = configured(cluster);
@@ -49,8 +46,7 @@ pub(super) fn at_start(me: NodeId, dir: &Path, cluster: &ClusterConfig) -> Vec<P
     all.into_values().filter(|peer| peer.node != me).collect()
 }
 
-/// Keeps the connections, and what this node takes, in step with the members. Ends when consensus
-/// does.
+/// Applies membership changes to the peer set and the drain state, until consensus stops.
 pub(super) async fn follow(
     me: NodeId,
     dir: PathBuf,
@@ -83,14 +79,15 @@ pub(super) async fn follow(
             let path = dir.join(FILE);
             let written = net.runtime().spawn_blocking(move || write(&path, members)).await;
             if let Ok(Err(error)) = written {
-                tracing::warn!(%error, "the list of members could not be written");
+                tracing::warn!(%error, "failed to save the member list");
             }
         }
         seen = Some(now);
     }
 }
 
-/// The members, and while the list may be old, those known before that were not removed.
+/// Returns the members and, while the membership may be stale, the previous peers that were not
+/// removed.
 fn merge(me: NodeId, members: &MemberTable, older: &[PeerSpec], current: bool) -> Vec<PeerSpec> {
     let stays = |peer: &&PeerSpec| !current && !members.was_removed(peer.node);
     let older = older.iter().filter(stays).cloned();
@@ -115,7 +112,7 @@ fn known_of(member: &ClusterMember) -> KnownMembers {
     KnownMembers { id: member.node.0, quic: member.quic.clone(), keys }
 }
 
-/// What was heard last; nothing when the file is not there or of no use: it is a help only.
+/// Returns `None` if the file is missing or invalid, since it is only a cache.
 fn read(path: &Path) -> Option<Vec<KnownMembers>> {
     if std::fs::metadata(path).ok()?.len() > MAX_FILE {
         return None;

@@ -57,7 +57,7 @@ fn suspend_huge_pages(suspend: bool) {
         match rustix::thread::disable_transparent_huge_pages(suspend) {
             Ok(()) => *is_suspended = suspend,
             Err(error) => {
-                tracing::debug!(%error, "cannot change the use of transparent huge pages")
+                tracing::debug!(%error, "failed to toggle transparent huge pages")
             }
         }
     }
@@ -78,9 +78,9 @@ pub fn release_periodically(runtime: &Handle, control: &Handle) {
     });
 }
 
-/// Runs `work` once for each worker. Tokio cannot address a worker, so each task occupies its thread
-/// until all have started, for at most `patience`. A busy worker may therefore be skipped. Returns
-/// false if the runtime has shut down.
+/// Runs `work` once for each worker. Tokio cannot address a worker, so each task occupies its
+/// thread until all have started, for at most `timeout`. A busy worker may therefore be skipped.
+/// Returns false if the runtime has shut down.
 async fn on_each_worker(
     runtime: &Handle,
     patience: Duration,

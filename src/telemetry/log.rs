@@ -1,4 +1,4 @@
-//! Logs, to stderr: for people or as JSON, the node's id on every line.
+//! Logging to stderr, as text or JSON, with the node id on every line.
 
 use std::fmt;
 use std::io::IsTerminal;
@@ -13,21 +13,20 @@ use crate::id::NodeId;
 
 /// Environment variable with the filter, as in `info,faasm::calls=debug`.
 pub const FILTER_VARIABLE: &str = "FAASM_LOG";
-/// What is logged when nothing else was asked for. hyper warns of each idle client, raft speaks
-/// through slog: both are noise here.
+/// Suppresses noise from libraries, such as hyper's warning about each idle client.
 const DEFAULT_FILTER: &str = "info,hyper=error,quinn=error,quinn_proto=error,ractor=warn";
 /// Added to every filter that does not mention raft-engine. After a crash that library warns of
 /// "Corruption" when it finds the preallocated zeros or a torn write at the end of a log. It cannot
 /// tell those from lost data; the Raft log and the state log check for that themselves.
 const QUIET_RECOVERY: &str = "raft_engine::file_pipe_log::pipe_builder=error";
 
-/// How log lines look.
+/// The format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Human,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -40,12 +39,15 @@ impl fmt::Display for LogFormat {
     }
 }
 
-/// Sends the process's logs to stderr. To be called once, first of all; a process that already
-/// logs (a test) keeps its logs. A filter that cannot be read is an error that names it.
+/// Sends the process's logs to stderr. Call it once, at startup; an existing subscriber (in a test)
+/// is kept. Fails if the filter is invalid.
 pub fn init_log(node: NodeId, format: LogFormat) -> Result<(), String> {
     let filter = match std::env::var(FILTER_VARIABLE) {
         Ok(text) => EnvFilter::try_new(&text).map_err(|error| {
-            format!("{FILTER_VARIABLE}=`{text}`: {error}; write it as in info,faasm::calls=debug")
+            format!(
+                "invalid {FILTER_VARIABLE} `{text}`: {error}; expected a filter such as \
+                 info,faasm::calls=debug"
+            )
         })?,
         Err(_) => EnvFilter::new(DEFAULT_FILTER),
     };
@@ -54,7 +56,7 @@ pub fn init_log(node: NodeId, format: LogFormat) -> Result<(), String> {
         _ => filter,
     };
     let base = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
-    // The error says that somebody else's subscriber is in place: that one is kept.
+    // An error means that another subscriber is already installed.
     let _kept = match format {
         LogFormat::Human => base
             .with_ansi(wants_colour(std::io::stderr().is_terminal()))
@@ -69,7 +71,7 @@ pub fn init_log(node: NodeId, format: LogFormat) -> Result<(), String> {
     Ok(())
 }
 
-/// A panic is a line of the log like any other: with the node's id, and JSON if all else is.
+/// Logs a panic like any other event, with the node id and in the configured format.
 fn log_panic(panic: &std::panic::PanicHookInfo<'_>) {
     let message = panic.payload_as_str().unwrap_or("no message");
     let place = panic.location().map(ToString::to_string).unwrap_or_default();
@@ -79,7 +81,7 @@ fn log_panic(panic: &std::panic::PanicHookInfo<'_>) {
     tracing::error!(place, thread, %backtrace, "panic: {message}");
 }
 
-/// The usual line, after the node's id.
+/// The standard text format, prefixed with the node id.
 struct HumanLine {
     node: NodeId,
     inner: Format<Full>,
@@ -101,7 +103,7 @@ where
     }
 }
 
-/// The usual object, with the node's id as its first field.
+/// The standard JSON format, with the node id as the first field.
 struct JsonLine {
     node: NodeId,
     inner: Format<Json>,
@@ -140,7 +142,6 @@ mod tests {
 
     use super::*;
 
-    /// A writer that keeps what is written.
     #[derive(Clone, Default)]
     struct KeptOutput(Arc<Mutex<Vec<u8>>>);
 

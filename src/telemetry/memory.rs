@@ -1,12 +1,12 @@
-//! How much memory there is: the machine's, or what its control groups leave to this process, as a
-//! service manager or a batch system sets it.
+//! The memory available to this process: the machine's total, or a lower cgroup limit set by a
+//! service manager or batch system.
 
 use std::path::{Path, PathBuf};
 
-/// Bytes of memory that this process may use; an error says why that is not known.
+/// The number of bytes of memory that this process may use.
 pub fn total() -> Result<u64, String> {
     let read = |path: &str| {
-        std::fs::read_to_string(path).map_err(|error| format!("{path} could not be read: {error}"))
+        std::fs::read_to_string(path).map_err(|error| format!("failed to read {path}: {error}"))
     };
     let machine = machine(&read("/proc/meminfo")?).ok_or("/proc/meminfo has no MemTotal")?;
     // A system without control groups has no limits either.
@@ -25,14 +25,14 @@ fn machine(meminfo: &str) -> Option<u64> {
     line.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)
 }
 
-/// The smallest limit of the groups that a process is in, each up to the root: what is above a group
-/// limits it too. From the process's `cgroup` and `mountinfo`.
+/// The lowest limit of the process's cgroups and their ancestors, given the contents of its
+/// `cgroup` and `mountinfo` files.
 fn limit(groups: &str, mounts: &str) -> Option<u64> {
     let mounts: Vec<Mount> = mounts.lines().filter_map(Mount::parse).collect();
     let limits = groups.lines().flat_map(|line| {
         let mut parts = line.splitn(3, ':').skip(1);
         let (controllers, group) = (parts.next().unwrap_or_default(), parts.next());
-        // The second version has one hierarchy for all, which is listed without a name.
+        // cgroup v2 has a single hierarchy, which is listed without controllers.
         let file = match controllers {
             "" => "memory.max",
             _ if controllers.split(',').any(|one| one == "memory") => "memory.limit_in_bytes",
@@ -44,12 +44,12 @@ fn limit(groups: &str, mounts: &str) -> Option<u64> {
     limits.min()
 }
 
-/// Where a hierarchy of groups is seen.
+/// A mounted cgroup hierarchy.
 struct Mount {
-    /// The group that is at its top.
+    /// The cgroup at the mount point.
     root: PathBuf,
     point: PathBuf,
-    /// What the limit of a group is called there.
+    /// The name of the file that holds a cgroup's memory limit.
     file: &'static str,
 }
 
@@ -68,9 +68,9 @@ impl Mount {
         Some(Self { root: mount.next()?.into(), point: mount.next()?.into(), file })
     }
 
-    /// The limits of a group and of those above it. One without the memory controller has none.
+    /// The limits of a cgroup and its ancestors. A cgroup without the memory controller has none.
     fn limits(&self, group: &Path) -> Vec<u64> {
-        // A group outside of what is mounted, as in a container: its top is all that is seen.
+        // If the cgroup is outside the mounted subtree, as in a container, only the top is visible.
         let below = group.strip_prefix(&self.root).unwrap_or(Path::new(""));
         let group = self.point.join(below);
         let levels = group.ancestors().take_while(|level| level.starts_with(&self.point));
@@ -83,7 +83,7 @@ impl Mount {
 mod tests {
     use super::*;
 
-    /// A folder like that of a hierarchy, with these limits.
+    /// Creates a directory that imitates a cgroup hierarchy with these limits.
     fn groups(file: &str, limits: &[(&str, &str)]) -> tempfile::TempDir {
         let dir = tempfile::tempdir().unwrap();
         for (group, limit) in limits {

@@ -14,9 +14,9 @@ const SECONDS: [f64; 20] = [
 const BYTES: [f64; 8] =
     [64.0, 1024.0, 16384.0, 65536.0, 1_048_576.0, 16_777_216.0, 67_108_864.0, 268_435_456.0];
 
-/// Installs the recorder, once per process (several nodes of one test share it), and gives the
-/// handle that renders it. Whoever serves it also calls its `run_upkeep` now and then, or the
-/// samples of histograms pile up.
+/// Installs the recorder once per process (the nodes of a test share it) and returns the handle
+/// that renders it. The server must call `run_upkeep` periodically, or histogram samples
+/// accumulate.
 pub fn init_metrics() -> PrometheusHandle {
     static HANDLE: OnceLock<PrometheusHandle> = OnceLock::new();
     HANDLE.get_or_init(install).clone()
@@ -26,19 +26,17 @@ fn install() -> PrometheusHandle {
     let recorder = with_buckets(PrometheusBuilder::new()).build_recorder();
     let handle = recorder.handle();
     if metrics::set_global_recorder(recorder).is_err() {
-        tracing::error!("another metrics recorder was installed first: /metrics stays empty");
+        tracing::error!("another metrics recorder is already installed; /metrics will be empty");
     }
     handle
 }
 
-/// Adds the buckets. They are constants and not empty, the only thing the builder can refuse; it
-/// is given back as it was if that ever changes.
 fn with_buckets(builder: PrometheusBuilder) -> PrometheusBuilder {
     let mut builder = builder;
     for (suffix, buckets) in [("_seconds", &SECONDS[..]), ("_bytes", &BYTES[..])] {
         builder = builder
             .set_buckets_for_metric(Matcher::Suffix(suffix.to_owned()), buckets)
-            .unwrap_or_else(|_| PrometheusBuilder::new());
+            .expect("the bucket lists are non-empty constants");
     }
     builder
 }

@@ -1,7 +1,7 @@
 //! Logs, metrics and trace ids.
 //!
-//! Each component names its own metrics as constants and describes them when the node starts; what
-//! they share (the recorder, the buckets) is here.
+//! Each component defines its own metric names and describes them when the node starts. The shared
+//! recorder and histogram buckets are here.
 
 pub mod allocator;
 mod log;

@@ -1,8 +1,8 @@
 //! W3C trace context: the `traceparent` header.
 
-/// The trace and the span of a `traceparent` header: `VERSION-TRACE-PARENT-FLAGS`, lower-case
-/// hexadecimal, neither id zero. A version above 0 may be followed by more. Anything else is
-/// ignored, as the standard asks: a broken header must not fail a request.
+/// Parses the trace and span ids from a `traceparent` header: `VERSION-TRACE-PARENT-FLAGS` in
+/// lower-case hexadecimal, with non-zero ids. Versions above 0 may have more fields. An invalid
+/// header is ignored, as the standard requires.
 pub fn parse_traceparent(text: &str) -> Option<(u128, u64)> {
     let mut parts = text.split('-');
     let version = hex(parts.next()?, 2)?;

@@ -1,4 +1,4 @@
-//! What is said of files, and of what went wrong with them.
+//! JSON responses about files, and the mapping of file errors to HTTP.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -18,13 +18,11 @@ use crate::files::{FileAbout, FileError, FileKind, TreeMount};
 use crate::gateway::error::ApiError;
 use crate::wire::state::ValueVersion;
 
-/// The version of a file's content: each file has a number of its own, and each change another place in the
-/// log of its tree.
+/// The version of a file's content: its inode number and the log position of its last change.
 pub fn version(about: &FileAbout) -> ValueVersion {
     ValueVersion { generation: about.number, seq: about.facts.version }
 }
 
-/// What is known of a file, a folder or a link.
 pub fn view(tree: &FileTree, name: &str, number: Inode) -> Result<FileView, FileError> {
     let about = tree.about(number)?;
     let target = match &tree.entry(number)?.kind {
@@ -47,7 +45,7 @@ pub fn view(tree: &FileTree, name: &str, number: Inode) -> Result<FileView, File
     })
 }
 
-/// Names of a folder behind `after`, at most `most`, in order.
+/// Lists one page of a directory, in order, starting after the name `after`.
 pub fn listed(
     tree: &FileTree,
     folder: Inode,
@@ -60,11 +58,11 @@ pub fn listed(
     Ok(FilesView { files, next })
 }
 
-/// How much is in a folder and all below it, or what one file takes.
+/// Sums the usage of an entry and everything below it.
 pub async fn usage(mount: Arc<TreeMount>, first: FileAbout) -> Result<UsageView, FileError> {
     let mut usage = UsageView { files: 0, folders: 0, links: 0, bytes: 0 };
     let (mut walk, mut next) = (TreeWalk::new(mount, first.number), Some(first));
-    // A file with several names counts once.
+    // A file with several hard links counts once.
     let mut linked = HashSet::new();
     while let Some(about) = next {
         match about.kind {
@@ -81,38 +79,41 @@ pub async fn usage(mount: Arc<TreeMount>, first: FileAbout) -> Result<UsageView,
     Ok(usage)
 }
 
-/// An error of the tree, as one of HTTP.
+/// Adds the path, an HTTP status and a hint to a file error.
 pub fn told(error: FileError, path: &FilePath) -> ApiError {
     let of = |code, hint: &str| ApiError::new(code, format!("{path}: {error}{hint}"));
     match error {
         FileError::Missing => {
-            of(Errno::NoEnt, &format!("; `faasm files ls {}` shows what there is", path.user))
+            of(Errno::NoEnt, &format!("; list the files with `faasm files ls {}`", path.user))
         }
         FileError::Exists => of(Errno::Exist, ""),
-        FileError::IsFolder => of(Errno::Exist, ", and a file was expected"),
-        FileError::NoFolder => of(Errno::Exist, ", and a folder was expected"),
-        FileError::NotEmpty => {
-            of(Errno::Exist, "; ?recursive, or `faasm files rm -r`, takes all of it")
-        }
+        FileError::IsFolder => of(Errno::Exist, "; expected a file"),
+        FileError::NoFolder => of(Errno::Exist, ""),
+        FileError::NotEmpty => of(
+            Errno::Exist,
+            "; remove it with its contents using ?recursive or `faasm files rm -r`",
+        ),
         FileError::Full => {
             of(Errno::Full, " for more files").with_status(StatusCode::INSUFFICIENT_STORAGE)
         }
         FileError::Quota => of(Errno::Quota, "").with_status(StatusCode::FORBIDDEN),
         FileError::TooBig => of(Errno::TooBig, ""),
         FileError::Locked | FileError::LockLost => of(Errno::Locked, ""),
-        FileError::NameTooLong => {
-            of(Errno::Inval, "; a name has at most 255 bytes, and a path or link target 4,096")
-        }
+        FileError::NameTooLong => of(
+            Errno::Inval,
+            "; the limit is 255 bytes for a name and 4,096 for a path or link target",
+        ),
         FileError::Invalid | FileError::Loop => of(Errno::Inval, ""),
         FileError::Outside | FileError::Denied => of(Errno::Perm, ""),
         FileError::Unavailable => of(
             Errno::Unavailable,
-            "; it may have been done: `faasm nodes` shows which nodes are up",
+            "; a change may still have been applied; check the nodes with `faasm nodes`",
         ),
     }
 }
 
-/// The same for a conditional change, which fails with `Exists` if its condition does not hold.
+/// Like [`told`], for a conditional change, which fails with `Exists` if its condition does not
+/// hold.
 pub fn told_if(error: FileError, path: &FilePath) -> ApiError {
     if error == FileError::Exists { failed(path) } else { told(error, path) }
 }
@@ -134,10 +135,10 @@ pub fn check(
     if condition.holds(entry) { Ok(()) } else { Err(failed(path)) }
 }
 
-/// A condition of the request does not hold.
 pub fn failed(path: &FilePath) -> ApiError {
     let detail = format!(
-        "{path} does not satisfy If-Match, If-None-Match or If-Unmodified-Since: nothing was done"
+        "{path} does not satisfy If-Match, If-None-Match or If-Unmodified-Since; nothing was \
+         changed"
     );
     ApiError::new(Errno::Exist, detail).with_status(StatusCode::PRECONDITION_FAILED)
 }

@@ -1,4 +1,4 @@
-//! What a request about files asks for: whose, which, and its query.
+//! Parses the path and query parameters of file requests.
 
 use std::fmt;
 
@@ -12,16 +12,15 @@ use crate::gateway::query;
 use crate::gateway::values::asked::ValuesPath;
 use crate::id::Name;
 
-/// Most names of a folder in one answer, and how many there are if the request does not say.
+/// The maximum and default number of entries on a page of a directory listing.
 const MOST: usize = 10_000;
 const DEFAULT: usize = 1_000;
 
-/// The file that a path names, as `{user}/{*path}`: the caller's own, or any for an admin.
+/// The `{user}/{*path}` of a request. Only admins may name a user other than themselves.
 #[derive(Debug, Clone)]
 pub struct FilePath {
-    /// Whose.
     pub user: Name,
-    /// Its whole path, which begins with a slash.
+    /// The absolute path, with a leading slash.
     pub path: String,
 }
 
@@ -38,17 +37,18 @@ impl<S: Send + Sync> FromRequestParts<S> for FilePath {
         let ValuesPath(user) = ValuesPath::from_request_parts(parts, state).await?;
         let params = RawPathParams::from_request_parts(parts, state)
             .await
-            .map_err(|error| ApiError::invalid(format!("the path cannot be read: {error}")))?;
+            .map_err(|error| ApiError::invalid(format!("invalid path: {error}")))?;
         let path = params.iter().find(|(key, _)| *key == "path").map_or("", |(_, path)| path);
         Self::of(user, path)
     }
 }
 
 impl FilePath {
-    /// A whole path of a user.
+    /// Validates a path and makes it absolute.
     pub fn of(user: Name, path: &str) -> Result<Self, ApiError> {
         if path.len() >= MAX_PATH || path.contains('\0') {
-            let why = format!("a path has less than {MAX_PATH} bytes, none of them NUL");
+            let why =
+                format!("a path must be shorter than {MAX_PATH} bytes and must not contain NUL");
             return Err(ApiError::invalid(why));
         }
         Ok(Self { user, path: format!("/{}", path.trim_start_matches('/')) })
@@ -59,31 +59,31 @@ impl FilePath {
         Self::of(self.user.clone(), path)
     }
 
-    /// The last part of the path; empty for that of the first folder.
+    /// The last component; empty for the root directory.
     pub fn name(&self) -> &str {
         self.path.trim_end_matches('/').rsplit('/').next().unwrap_or_default()
     }
 
-    /// The path of the folder that it is in.
+    /// The path of the parent directory.
     pub fn above(&self) -> &str {
         self.path.trim_end_matches('/').rsplit_once('/').map_or("", |(above, _)| above)
     }
 }
 
-/// What of a file or a folder is read.
+/// What a GET returns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reading {
-    /// The bytes of a file; the names in a folder behind this one, at most so many.
+    /// A file's content, or a page of a directory listing.
     Content { after: String, most: usize },
-    /// What is known of it.
+    /// The entry's metadata.
     Info,
-    /// How much is in it.
+    /// The number and total size of the entries.
     Usage,
-    /// All that is in it, as an archive.
+    /// A tar archive.
     Packed,
 }
 
-/// Reads what a GET asks for.
+/// Parses the query of a GET.
 pub fn reading(query: Option<&str>) -> Result<Reading, ApiError> {
     let (mut after, mut most, mut other) = (String::new(), DEFAULT, None);
     for (name, value) in query::parse(query)? {
@@ -99,44 +99,40 @@ pub fn reading(query: Option<&str>) -> Result<Reading, ApiError> {
     }
     match (1..=MOST).contains(&most) {
         true => Ok(other.unwrap_or(Reading::Content { after, most })),
-        false => Err(query::bad("most", format!("1 to {MOST} are allowed"))),
+        false => Err(query::bad("most", format!("expected 1 to {MOST}"))),
     }
 }
 
-/// What a PUT makes.
+/// What a PUT creates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Made {
-    /// A file: the body.
+    /// A file with the body as its content.
     File,
-    /// All that is in an archive, which the body is.
+    /// The members of the archive in the body.
     Unpacked,
-    /// A folder.
     Folder,
     /// A symbolic link to this path.
     Link(String),
 }
 
-/// What is said of a file that is written.
+/// Optional metadata for a written entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct WrittenAbout {
-    /// Who may do what; as it was if it is not said.
+    /// If absent, an existing file keeps its permissions.
     pub mode: Option<u32>,
-    /// When it was written last, in nanoseconds since 1970.
+    /// The modification time, in nanoseconds since 1970.
     pub modified: Option<u64>,
 }
 
-/// What a PUT asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Writing {
-    /// Folders that are missing are made.
+    /// Whether to create missing parent directories.
     pub parents: bool,
-    /// What is made.
     pub what: Made,
-    /// What is said of it.
     pub about: WrittenAbout,
 }
 
-/// Reads what a PUT asks for.
+/// Parses the query of a PUT.
 pub fn writing(query: Option<&str>) -> Result<Writing, ApiError> {
     let (mut parents, mut what, mut about) = (false, Made::File, WrittenAbout::default());
     for (name, value) in query::parse(query)? {
@@ -148,7 +144,7 @@ pub fn writing(query: Option<&str>) -> Result<Writing, ApiError> {
             "link" => what = Made::Link(value),
             "mode" => about.mode = Some(mode(&value)?),
             "modified" => {
-                let why = "write it as 2026-12-22T05:01:06Z";
+                let why = "expected a timestamp such as 2026-12-22T05:01:06Z";
                 let at = parse_moment(&value).ok_or_else(|| query::bad(&name, why))?;
                 about.modified = Some(at);
             }
@@ -162,17 +158,15 @@ pub fn writing(query: Option<&str>) -> Result<Writing, ApiError> {
 
 fn mode(text: &str) -> Result<u32, ApiError> {
     let mode = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o7777);
-    mode.ok_or_else(|| query::bad("mode", "write it in octal digits, as in 644"))
+    mode.ok_or_else(|| query::bad("mode", "expected octal digits, such as 644"))
 }
 
-/// What a DELETE asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Removal {
-    /// Also what is in the folder.
     pub recursive: bool,
 }
 
-/// Reads what a DELETE asks for.
+/// Parses the query of a DELETE.
 pub fn removal(query: Option<&str>) -> Result<Removal, ApiError> {
     let mut recursive = false;
     for (name, value) in query::parse(query)? {
@@ -184,16 +178,14 @@ pub fn removal(query: Option<&str>) -> Result<Removal, ApiError> {
     Ok(Removal { recursive })
 }
 
-/// What is done with a file or a folder.
+/// The operation of a POST, with its destination path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// It gets this path.
     Rename(String),
-    /// There is one more at this path.
     Copy(String),
 }
 
-/// Reads what a POST asks for, and whether missing folders are made.
+/// Parses the query of a POST into the operation and whether to create missing parent directories.
 pub fn change(query: Option<&str>) -> Result<(Change, bool), ApiError> {
     const ALLOWED: &str = "rename, copy, parents";
     let (mut change, mut parents) = (None, false);
@@ -208,11 +200,13 @@ pub fn change(query: Option<&str>) -> Result<(Change, bool), ApiError> {
             _ => return Err(query::unknown(&name, ALLOWED)),
         };
         if change.replace(new).is_some() {
-            return Err(query::bad(&name, "one change at a time"));
+            return Err(query::bad(&name, "only one rename or copy is allowed per request"));
         }
     }
     let change = change.ok_or_else(|| {
-        ApiError::invalid(format!("say what is to be done by a query parameter: {ALLOWED}"))
+        ApiError::invalid(format!(
+            "no operation was specified; the query parameters are: {ALLOWED}"
+        ))
     })?;
     Ok((change, parents))
 }

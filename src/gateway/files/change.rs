@@ -13,7 +13,7 @@ use crate::files::conditional::{ConditionalAction, EntryCondition, EntryGuard};
 use crate::files::{FileError, FileKind, MAX_PATH, TreeMount};
 use crate::gateway::error::ApiError;
 
-/// How often a folder is emptied again into which others put files meanwhile.
+/// How many times a recursive removal empties a directory that others keep adding files to.
 const TRIES: usize = 5;
 
 /// Resolves the path of an entry that is removed, moved or copied, and checks the request's condition on it.
@@ -30,7 +30,7 @@ pub fn source(
     Ok(found)
 }
 
-/// Removes a file, a link or a folder.
+/// Removes a file, link or directory.
 pub async fn remove(
     mount: &Arc<TreeMount>,
     path: &FilePath,
@@ -41,7 +41,7 @@ pub async fn remove(
     let is_folder = found.is_folder();
     let (folder, name) = found.with_parents(mount).await.map_err(told)?;
     if name.is_empty() {
-        // The first folder stays, and so does one that is named by its `..`.
+        // Neither the root directory nor a path that ends in `..` can be removed.
         return Err(told(FileError::Denied));
     }
     let is_tree = recursive && is_folder;
@@ -83,7 +83,7 @@ async fn remove_tree(mount: &Arc<TreeMount>, folder: Inode, name: String) -> Res
     Err(FileError::NotEmpty)
 }
 
-/// Removes all that is in a folder, each directory after its contents.
+/// Removes the contents of a directory, each subdirectory after its own contents.
 async fn empty(mount: &Arc<TreeMount>, folder: Inode) -> Result<(), FileError> {
     let mut walk = TreeWalk::new(mount.clone(), folder);
     // The removals of the directories that the walk is in.
@@ -105,7 +105,8 @@ async fn apply_removals(mount: &TreeMount, changes: Vec<TreeChange>) -> Result<(
     for some in changes.chunks(AT_ONCE) {
         let done = mount.change(some.to_vec(), Vec::new(), None).await?;
         let failed = done.into_iter().filter_map(Result::err);
-        // What is gone is gone, and what came meanwhile is found by whoever looks again.
+        // Entries that are already gone need no removal, and the next pass finds those added
+        // concurrently.
         let mut other = failed.filter(|e| !matches!(e, FileError::Missing | FileError::NotEmpty));
         if let Some(error) = other.next() {
             return Err(error);
@@ -114,7 +115,7 @@ async fn apply_removals(mount: &TreeMount, changes: Vec<TreeChange>) -> Result<(
     Ok(())
 }
 
-/// Gives something another path, in place of a file or an empty folder that has it.
+/// Moves an entry, replacing a file or an empty directory at the destination.
 pub async fn rename(
     mount: &Arc<TreeMount>,
     (path, new_path): (&FilePath, &FilePath),

@@ -16,26 +16,26 @@ use crate::files::stage::{FileStaging, PackedFile, SparseFile, StagedFile};
 use crate::files::{FileError, FileKind, TreeMount};
 use crate::gateway::body::BodyShare;
 
-/// Most changes of one record: every node applies a record without yielding.
+/// The maximum number of changes per record, because every node applies a record without yielding.
 pub const AT_ONCE: usize = 1_000;
 /// A level with at most this many directories is worth a record for each of its chains, if they are longer than this.
 const FEW_DIRS: usize = 4;
 /// The permissions of a directory for which none are given.
 pub const FOLDER_MODE: u32 = 0o755;
 
-/// What is done with the result of a change.
+/// How the result of a change is handled.
 enum ResultUse {
     /// An error fails the commit.
     Required,
-    /// The same, but the entry may be gone.
+    /// Like `Required`, but a missing entry is not an error.
     IfPresent,
-    /// It is the number of this directory.
+    /// The result is the inode of this directory.
     Dir(DirIndex),
-    /// It is the number of this leaf, which refers to these pieces.
+    /// The result is the inode of this leaf, which refers to the uploaded chunks.
     Leaf(usize, Option<Box<FileUpload>>),
 }
 
-/// The first name of a file, and what it gets besides its content.
+/// The first name of a new file, and its metadata.
 struct NewFile {
     folder: Inode,
     name: String,
@@ -63,7 +63,7 @@ pub struct PlanCommit {
 }
 
 impl PlanCommit {
-    /// Prepares a commit, and fails without a change to the tree if that has no capacity for it.
+    /// Prepares a commit. Fails without changing the tree if the tree lacks capacity for the plan.
     pub async fn new(
         mount: Arc<TreeMount>,
         plan: TreePlan,
@@ -91,12 +91,13 @@ impl PlanCommit {
         self.guard = Some(guard);
     }
 
-    /// The number of a directory that exists or was created.
+    /// The inode of a directory that exists or was created.
     pub fn folder(&self, dir: DirIndex) -> Result<Inode, FileError> {
         self.dirs[dir].inode.ok_or(FileError::Missing)
     }
 
-    /// Like [`run`](Self::run), but goes on if the request is dropped. The plan's memory is charged until then.
+    /// Like [`run`](Self::run), but continues if the request is dropped. The plan's memory is
+    /// charged until it finishes.
     pub async fn run_to_end(mut self, share: BodyShare) -> Result<(), FileError> {
         let mount = self.mount.clone();
         let changes = async move {
@@ -228,7 +229,8 @@ impl PlanCommit {
         Ok(())
     }
 
-    /// Removes what has a name. A replacement that is added by [`Self::batch_up`] goes into the same record.
+    /// Removes the entry with this name. A replacement added by [`Self::batch_up`] goes into the
+    /// same record.
     async fn clear(
         &mut self,
         folder: Inode,
@@ -309,7 +311,7 @@ impl PlanCommit {
         if assembled.is_err() {
             let remove = TreeChange::Remove { folder, name, is_folder: false };
             if let Err(error) = self.mount.change_one(remove).await {
-                tracing::warn!(%error, "the temporary name of a sparse file was not removed");
+                tracing::warn!(%error, "failed to remove the temporary name of a sparse file");
             }
         }
         assembled
@@ -344,7 +346,7 @@ impl PlanCommit {
         let results = results.unwrap_or_else(|error| vec![Err(error); batch.len()]);
         let mut outcome = Ok(());
         for ((change, mut usage), result) in batch.into_iter().zip(results) {
-            // Without an answer, the change may have been applied.
+            // Without a response, the change may have been applied.
             usage.set_referenced(matches!(result, Ok(_) | Err(FileError::Unavailable)));
             match (usage, change, result) {
                 (ResultUse::Dir(dir), _, Ok(number)) => self.dirs[dir].inode = Some(number),

@@ -20,7 +20,7 @@ use crate::files::{FileAbout, FileError, FileKind, TreeMount, put};
 use crate::gateway::body::BodyBudget;
 use crate::gateway::error::ApiError;
 
-/// Copies an entry. What a folder at the new path has beside the copied entries stays.
+/// Copies an entry. An existing directory at the destination keeps its other entries.
 pub async fn copy(
     mount: &Arc<TreeMount>,
     (path, new_path): (&FilePath, &FilePath),

@@ -7,7 +7,7 @@ use flate2::write::GzDecoder;
 
 use crate::wire::tar::GZIP_MAGIC;
 
-/// Bytes that one step produces, roughly: the input may expand a thousandfold.
+/// The approximate output of one step. It is bounded because the input may expand a thousandfold.
 const STEP: usize = 256 << 10;
 
 /// A stream that may be compressed.
@@ -21,7 +21,7 @@ pub enum GzipFilter {
 }
 
 impl GzipFilter {
-    /// For a stream that begins with these bytes.
+    /// Chooses the filter from the first bytes of a stream.
     pub fn detect(start: &[u8]) -> Self {
         if start.starts_with(GZIP_MAGIC) { Self::member() } else { Self::Plain }
     }

@@ -1,4 +1,5 @@
-//! The files of MPI jobs: `/v1/calls/{id}/files`. Paths are whole ones of the machine on which the job was started.
+//! The files of MPI jobs: `/v1/calls/{id}/files`. Paths are absolute paths on the machine that
+//! submitted the job.
 
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ use crate::gateway::values::conditions::HttpConditions;
 use crate::gateway::{query, request};
 use crate::id::{CallId, Name};
 
-/// A file of a job.
+/// The `{*path}` of a request for a job's file.
 #[derive(Debug)]
 pub struct JobFilePath(String);
 
@@ -33,13 +34,13 @@ impl<S: Send + Sync> FromRequestParts<S> for JobFilePath {
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let params = RawPathParams::from_request_parts(parts, state)
             .await
-            .map_err(|error| ApiError::invalid(format!("the path cannot be read: {error}")))?;
+            .map_err(|error| ApiError::invalid(format!("invalid path: {error}")))?;
         let path = params.iter().find(|(key, _)| *key == "path").map_or("", |(_, path)| path);
         Ok(Self(path.to_owned()))
     }
 }
 
-/// Whose job it is, and its files, with all that its ranks did before.
+/// Returns the job's user and its tree, refreshed to include all completed changes.
 pub(super) async fn tree(
     gateway: &GatewayState,
     call: CallId,
@@ -47,7 +48,7 @@ pub(super) async fn tree(
     let record = gateway.handles.records.record(call).await?;
     let user = Name::new(&record.user)?;
     let Some(job) = record.job else {
-        let detail = format!("{call} is not an MPI job, and has no files of its own");
+        let detail = format!("call {call} is not an MPI job, so it has no files");
         return Err(ApiError::new(Errno::NoEnt, detail));
     };
     let mount = gateway.handles.files.of_job(&user, call, job.epoch);
@@ -57,7 +58,8 @@ pub(super) async fn tree(
     Ok((user, mount))
 }
 
-/// `GET /v1/calls/{id}/files`: the files that its ranks wrote, with `?since=` those that changed since an answer.
+/// `GET /v1/calls/{id}/files`: lists the files that ranks wrote; with `?since=`, only those changed
+/// since an earlier response.
 pub async fn list(
     State(gateway): State<Arc<GatewayState>>,
     CallPath(call): CallPath,
@@ -67,7 +69,7 @@ pub async fn list(
     for (name, value) in query::parse(query.as_deref())? {
         match name.as_str() {
             "since" => {
-                let bad = |_| query::bad("since", "write the number that an answer had");
+                let bad = |_| query::bad("since", "expected the `at` value of an earlier response");
                 since = value.parse().map_err(bad)?;
             }
             _ => return Err(query::unknown(&name, "since")),
@@ -81,8 +83,8 @@ pub async fn list(
     state::json(StatusCode::OK, &listed)
 }
 
-/// The files that changed after a version, and after the tree was filled; and the newest version of all. The tree must
-/// not change meanwhile, or the next listing would skip a file.
+/// Lists the files that changed after both `since` and the initial upload, with the newest version
+/// among them. The tree must not change meanwhile, or the next listing would skip a file.
 fn written(tree: &FileTree, since: u64) -> Result<JobFilesView, FileError> {
     let since = since.max(tree.filled());
     let (mut at, mut files, mut path) = (since, Vec::new(), String::new());
@@ -123,7 +125,7 @@ pub async fn get(
     read::content(mount, (&path, entry.about.number), (method, &headers), &budget).await
 }
 
-/// `PUT /v1/calls/{id}/files/{*path}`: the ranks find the body there from then on.
+/// `PUT /v1/calls/{id}/files/{*path}`: writes a file that the ranks can then read.
 pub async fn put(
     State(gateway): State<Arc<GatewayState>>,
     principal: RequestPrincipal,
@@ -142,7 +144,7 @@ pub async fn put(
     write::content(mount, &path, (condition, writing), body).await
 }
 
-/// `DELETE /v1/calls/{id}/files/{*path}`: the ranks find nothing there from then on.
+/// `DELETE /v1/calls/{id}/files/{*path}`: removes a file from the job's tree.
 pub async fn delete(
     State(gateway): State<Arc<GatewayState>>,
     (CallPath(call), JobFilePath(path)): (CallPath, JobFilePath),

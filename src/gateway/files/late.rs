@@ -1,4 +1,5 @@
-//! Files of jobs whose bytes are with whoever started the job until a rank reads them: `/v1/calls/{id}/wanted`.
+//! Lazy upload: `/v1/calls/{id}/wanted`. The client that submitted a job uploads a part of a file
+//! only when a rank reads it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,12 +24,12 @@ use crate::gateway::{body, query, request};
 use crate::id::BlobHash;
 use crate::wire::late::{LatePart, PART};
 
-/// Longest wait for the next wish.
+/// The maximum duration of a long poll.
 const MAX_WAIT: Duration = Duration::from_secs(20);
-/// Between two looks, at first and at most.
+/// The initial and maximum interval between checks for requested parts.
 const LOOK: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(100));
 
-/// The part that a path names, as `{part}`.
+/// The `{part}` of a request's path.
 #[derive(Debug)]
 pub struct WantedPart(LatePart);
 
@@ -38,13 +39,14 @@ impl<S: Send + Sync> FromRequestParts<S> for WantedPart {
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let params = RawPathParams::from_request_parts(parts, state)
             .await
-            .map_err(|error| ApiError::invalid(format!("the path cannot be read: {error}")))?;
+            .map_err(|error| ApiError::invalid(format!("invalid path: {error}")))?;
         let part = params.iter().find(|(key, _)| *key == "part").map_or("", |(_, part)| part);
         part.parse().map(Self).map_err(ApiError::invalid)
     }
 }
 
-/// `GET /v1/calls/{id}/wanted`: the parts that ranks wait for, with `?wait=` as soon as there is one.
+/// `GET /v1/calls/{id}/wanted`: lists the parts that ranks are waiting for. `?wait=` long-polls
+/// until there is one.
 pub async fn wanted(
     State(gateway): State<Arc<GatewayState>>,
     CallPath(call): CallPath,
@@ -74,7 +76,7 @@ pub async fn wanted(
     }
 }
 
-/// `PUT /v1/calls/{id}/wanted/{part}`: the bytes of a part; with `?keep` they are kept for the user's next jobs.
+/// `PUT /v1/calls/{id}/wanted/{part}`: uploads a part. `?keep` adds it to the user's content cache.
 pub async fn put(
     State(gateway): State<Arc<GatewayState>>,
     principal: RequestPrincipal,
@@ -91,8 +93,8 @@ pub async fn put(
     state::json(StatusCode::OK, &WantedView { wanted: Vec::new() })
 }
 
-/// `POST /v1/calls/{id}/wanted/{part}?hash=`: whether a job of the same user had these bytes before, and they are still
-/// there. Then the ranks find them; else the answer names the part, which is to be sent.
+/// `POST /v1/calls/{id}/wanted/{part}?hash=`: supplies a part from the user's content cache. On a
+/// cache miss, the response lists the part, which the client must then upload.
 pub async fn offer(
     State(gateway): State<Arc<GatewayState>>,
     (CallPath(call), WantedPart(part)): (CallPath, WantedPart),
@@ -108,7 +110,7 @@ pub async fn offer(
             _ => return Err(query::unknown(&name, "hash")),
         }
     }
-    let hash = hash.ok_or_else(|| query::bad("hash", "it is missing"))?;
+    let hash = hash.ok_or_else(|| query::bad("hash", "this parameter is required"))?;
     let (user, mount) = tree(&gateway, call).await?;
     let path = FilePath::of(user, "")?;
     let is_there = mount.had(part, hash).await.map_err(|error| told(error, &path))?;

@@ -1,17 +1,18 @@
-//! Files of users: `/v1/files/{user}/{path}`.
+//! The routes for users' files: `/v1/files/{user}/{path}`.
 //!
-//! A file goes through piece by piece, in and out, at the pace of [`body`](super::body). A PUT is seen whole or not at
-//! all; a GET sends the file that it found, also if another one takes its place meanwhile.
+//! Files are streamed in chunks in both directions, with the backpressure of [`body`](super::body).
+//! A PUT is atomic. A GET sends the file that it opened, even if that is replaced during the
+//! download.
 //!
-//! | file | what it decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `asked` | which file a request is about, and what is to be done with it |
-//! | `answers` | what is said of files, and of what went wrong |
-//! | `read`, `pack` | a file as a body; a folder as an archive |
-//! | `write`, `unpack`, `gzip` | a body as a file; an archive as many files |
-//! | `jobs` | the files of jobs, while those run and a short while after |
-//! | `late` | files of jobs whose bytes are sent when ranks read them |
-//! | `change`, `copy` | what is removed and moved; what is copied |
+//! | `asked` | parses paths and query parameters |
+//! | `answers` | builds JSON responses and maps errors to HTTP |
+//! | `read`, `pack` | downloads a file, or a directory as an archive |
+//! | `write`, `unpack`, `gzip` | uploads a file, or an archive of many files |
+//! | `jobs` | the files of running and recently finished jobs |
+//! | `late` | lazy upload of a job's files when ranks read them |
+//! | `change`, `copy` | removes, moves and copies entries |
 //! | `plan`, `commit` | many changes that are checked first and applied afterwards |
 //! | `target` | the entry that a changing request names, and its missing parents |
 //! | `walk`, `time_slice` | visiting a large directory without holding up other requests |
@@ -50,12 +51,12 @@ use crate::api::files::FileView;
 use crate::files::change::ROOT;
 use crate::files::{FileError, FileKind, FileTrees, TreeMount};
 
-/// What the routes of this folder have.
+/// The state that the file routes share.
 #[derive(Clone)]
 pub struct FileRoutes {
     /// The trees of all users.
     pub trees: Arc<dyn FileTrees>,
-    /// Memory for bodies.
+    /// The memory budget for request and response bodies.
     pub budget: BodyBudget,
 }
 
@@ -66,7 +67,7 @@ impl FromRef<Arc<GatewayState>> for FileRoutes {
 }
 
 impl FileRoutes {
-    /// The tree of a request's user, with all that others did before.
+    /// Returns the user's tree, refreshed to include all completed changes.
     async fn tree(&self, path: &FilePath) -> Result<Arc<TreeMount>, FileError> {
         let mount = self.trees.of_user(&path.user);
         mount.refresh().await?;
@@ -74,7 +75,7 @@ impl FileRoutes {
     }
 }
 
-/// The file, folder or link that a path names; with `follow`, where a link at its end leads.
+/// Resolves a path. With `follow`, a symbolic link in the last component is followed.
 fn there(mount: &TreeMount, path: &str, follow: bool) -> Result<WalkedEntry, FileError> {
     mount.look(|tree| {
         let found = tree.find((ROOT, ROOT), path, follow)?;
@@ -87,7 +88,8 @@ fn describe(mount: &TreeMount, path: &FilePath) -> Result<FileView, FileError> {
     mount.look(|tree| view(tree, path.name(), tree.find((ROOT, ROOT), &path.path, false)?.there()?))
 }
 
-/// `GET /v1/files/{user}/{*path}`, and HEAD: a file, or a range of it; of a folder, what is in it.
+/// `GET` and `HEAD /v1/files/{user}/{*path}`: returns a file, a range of it, or a directory
+/// listing.
 pub async fn get(
     State(files): State<FileRoutes>,
     principal: RequestPrincipal,
@@ -122,8 +124,8 @@ pub async fn get(
     }
 }
 
-/// `PUT /v1/files/{user}/{*path}`: the body is the file from then on. With `?folder` or `?link=` it makes a
-/// folder or a link, and with `?unpack` it fills a folder with what is in an archive.
+/// `PUT /v1/files/{user}/{*path}`: replaces the file with the body. `?folder` creates a directory,
+/// `?link=` creates a symbolic link, and `?unpack` extracts an archive.
 pub async fn put(
     State(files): State<FileRoutes>,
     principal: RequestPrincipal,
@@ -142,7 +144,7 @@ pub async fn put(
     }
 }
 
-/// `DELETE /v1/files/{user}/{*path}`: a file, a link, or a folder; with `?recursive` also what is in it.
+/// `DELETE /v1/files/{user}/{*path}`: removes an entry and, with `?recursive`, its contents.
 pub async fn delete(
     State(files): State<FileRoutes>,
     path: FilePath,

@@ -1,7 +1,8 @@
-//! A folder with all that is in it, as a tar archive that is made while it is sent.
+//! Streams a directory tree as a tar archive.
 //!
-//! An error before the first byte is answered with its status. A later one breaks off the response inside a member, so
-//! that both the HTTP client and a tar program behind it fail: tar accepts an archive that ends between two members.
+//! An error before the first byte is reported with its HTTP status. A later error aborts the
+//! response inside a member, so that both the HTTP client and tar fail: tar accepts an archive that
+//! ends between two members.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -20,14 +21,14 @@ use crate::gateway::body::BodyBudget;
 use crate::gateway::state::HandlerResult;
 use crate::wire::tar::{END, TarKind, TarMember, padding};
 
-/// Files that are read at once: each is a request to another node, if they are not here.
+/// The number of files that are read concurrently, since each may need a request to another node.
 const AT_ONCE: usize = 32;
-/// Longest file that is read before it is its turn.
+/// Files up to this size are read ahead in full.
 const SHORT: u64 = 256 << 10;
-/// Small members are sent together, about so many bytes.
+/// Small members are coalesced into chunks of about this size.
 const TOGETHER: usize = 256 << 10;
 
-/// Answers with all that is in a folder, or with one file, as an archive.
+/// Responds with an archive of a directory tree or of a single file.
 pub async fn packed(
     mount: Arc<TreeMount>,
     (path, first): (&FilePath, WalkedEntry),
@@ -41,7 +42,7 @@ pub async fn packed(
         path.extend(["/", &*entry.name]);
         Ok(Some(((path[1..].to_owned(), entry), (walk, path))))
     });
-    // An archive of one file has its name from whoever asked.
+    // The client chooses the name of a single file, so the archive uses a placeholder.
     let name = if first.about.kind == FileKind::File { "file" } else { "" };
     let entries = stream::once(ready(Ok((name.to_owned(), first)))).chain(below);
     let members = entries.map(move |entry| member(mount.clone(), entry)).buffered(AT_ONCE);
@@ -89,8 +90,8 @@ async fn member(
     Ok(once(head))
 }
 
-/// Puts short pieces together: each that is sent costs something. What precedes an error is sent before it, unless the
-/// response has not begun.
+/// Coalesces small chunks to reduce the per-chunk overhead. Data that precedes an error is sent
+/// before it, unless the response has not started.
 fn together(pieces: FilePieces) -> FilePieces {
     let gathered = stream::unfold((Some(pieces), true), |(pieces, is_first)| async move {
         let (mut pieces, mut held) = (pieces?, Vec::new());

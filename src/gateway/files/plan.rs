@@ -23,9 +23,7 @@ pub const TOP: DirIndex = 0;
 /// A name in a directory of a plan. The empty name means the directory itself.
 #[derive(Debug, Clone)]
 pub struct PlanPlace {
-    /// The directory.
     pub dir: DirIndex,
-    /// The name.
     pub name: String,
 }
 
@@ -41,7 +39,6 @@ pub struct PathLookup {
 /// The permissions and the modification time that an entry gets.
 #[derive(Debug, Clone, Copy)]
 pub struct EntryMetadata {
-    /// The permissions.
     pub mode: u32,
     /// In nanoseconds since 1970.
     pub modified: u64,
@@ -62,7 +59,7 @@ pub enum PlanNode {
 pub struct PlannedEntry {
     /// What it refers to.
     pub node: PlanNode,
-    /// What has this name in the tree.
+    /// The kind of the entry that currently has this name in the tree.
     pub replaces: Option<FileKind>,
 }
 
@@ -113,7 +110,7 @@ impl TreePlan {
         self.memory + size_of_val(self.leaves.as_slice())
     }
 
-    /// The length of the path of a place, without symbolic links.
+    /// The length of a location's path, without symbolic links.
     pub fn path_len(&self, place: &PlanPlace) -> usize {
         self.dirs[place.dir].path_len + 1 + place.name.len()
     }
@@ -124,7 +121,7 @@ impl TreePlan {
         std::iter::successors(Some(dir), parent).any(|dir| self.dirs[dir].inode == Some(folder))
     }
 
-    /// Checks that an entry may be created at a place.
+    /// Checks that an entry may be created at a location.
     pub fn check_name(&self, place: &PlanPlace) -> Result<(), FileError> {
         match place.name.len() > MAX_NAME || self.path_len(place) > MAX_PATH {
             true => Err(FileError::NameTooLong),
@@ -177,13 +174,13 @@ impl TreePlan {
         Ok(PlanPlace { dir, name: String::new() })
     }
 
-    /// The directory at a place, or the one that a link there leads to. It is added if it is missing.
+    /// Returns the directory at a location, following a link there. A missing directory is added.
     pub fn enter(&mut self, tree: &FileTree, place: &PlanPlace) -> Result<DirIndex, FileError> {
         let lookup = PathLookup { follow: true, parents: true };
         Ok(self.resolve(tree, (place.dir, &format!("{}/.", place.name)), lookup)?.dir)
     }
 
-    /// What is at a place once the changes so far are applied.
+    /// Returns the node at a location, as if the changes so far had been applied.
     pub fn get(
         &mut self,
         tree: &FileTree,

@@ -1,4 +1,4 @@
-//! A file as the body of a response.
+//! Streams a file as a response body.
 
 use std::future::ready;
 use std::io;
@@ -24,15 +24,13 @@ use crate::gateway::values::conditions::{ConditionVerdict, HttpConditions, SentR
 use crate::gateway::values::{bare, head, outgoing, outside};
 use crate::wire::state::ByteExtent;
 
-/// Bytes of a file that are sent at once.
 pub const PIECE: usize = 1 << 20;
-/// Pieces that are fetched before they are needed.
+/// The number of chunks that are fetched ahead.
 pub const AHEAD: usize = 3;
 
-/// The pieces of a response.
 pub type FilePieces = BoxStream<'static, Result<Bytes, FileError>>;
 
-/// Answers with a file, or a range of it.
+/// Responds with a file or a range of it.
 pub async fn content(
     mount: Arc<TreeMount>,
     (path, number): (&FilePath, Inode),
@@ -54,7 +52,7 @@ pub async fn content(
         ConditionVerdict::Holds => part(headers, now, len),
         ConditionVerdict::NotModified => {
             let mut answer = bare(StatusCode::NOT_MODIFIED, now);
-            // That of the file, which is not sent.
+            // The length of the file, although no body is sent.
             answer.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(len));
             return Ok(dated(answer));
         }
@@ -74,13 +72,13 @@ pub async fn content(
     Ok(dated(head(now, part, len, body(pieces, share).await.map_err(told)?)))
 }
 
-/// Splits a range into pieces.
+/// Splits a range into chunks.
 pub fn ranges(range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
     let end = range.end;
     range.step_by(PIECE).map(move |at| at..end.min(at + PIECE as u64))
 }
 
-/// Reads a range of a file piece by piece.
+/// Streams a range of a file in chunks.
 pub fn pieces(file: FileSnapshot, range: Range<u64>) -> FilePieces {
     let file = Arc::new(file);
     let reads = ranges(range).map(move |range| {
@@ -90,7 +88,8 @@ pub fn pieces(file: FileSnapshot, range: Range<u64>) -> FilePieces {
     stream::iter(reads).buffered(AHEAD).boxed()
 }
 
-/// The body that sends these pieces. It waits for the first, so that an early error is answered with its status.
+/// Builds a response body. It waits for the first chunk, so that an early error is reported with
+/// its HTTP status.
 pub async fn body(mut pieces: FilePieces, share: BodyShare) -> Result<Body, FileError> {
     let first = pieces.try_next().await?.unwrap_or_default();
     let pieces = stream::once(ready(Ok(first))).chain(pieces.map_err(io::Error::other));

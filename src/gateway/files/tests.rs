@@ -1,4 +1,4 @@
-//! The routes of files over trees in memory, also as a user who wants another's.
+//! Tests of the file routes over in-memory trees, including access control.
 
 mod conditions;
 mod failures;
@@ -131,7 +131,7 @@ impl FilesFixture {
 #[tokio::test]
 async fn a_file_is_put_and_read_whole_and_in_parts() {
     let files = FilesFixture::new();
-    assert_eq!(files.status("PUT alice/a/b", "text").await, 404, "there is no folder");
+    assert_eq!(files.status("PUT alice/a/b", "text").await, 404, "the parent directory is missing");
     let put = files.ask("PUT alice/a/b?parents&mode=750", "0123456789").await;
     let view: FileView = put.json();
     assert_eq!((put.status, view.size, view.mode.as_str()), (201, 10, "0750"));

@@ -25,12 +25,11 @@ use crate::gateway::error::ApiError;
 use crate::gateway::state::{self, HandlerResult};
 use crate::wire::tar::{TarError, TarKind, TarMember, TarPiece, TarReader, relative};
 
-/// Bytes of the body that are read at once.
 const READ: usize = 256 << 10;
-/// Most characters of a member's name in an error.
+/// The maximum number of characters of a member's name that an error quotes.
 const MAX_QUOTED: usize = 200;
 
-/// Puts the members of an archive into a directory, and answers with their number and size.
+/// Extracts an archive into a directory, and responds with the number and size of its members.
 pub async fn unpack(
     mount: Arc<TreeMount>,
     path: &FilePath,
@@ -94,8 +93,8 @@ pub async fn unpack(
 fn check_member(member: &TarMember) -> Result<(), ApiError> {
     let why = match &member.kind {
         TarKind::Special => "only files, directories and links can be stored",
-        _ if member.path.len() > MAX_PATH => "a path has at most 4,096 bytes",
-        TarKind::HardLink(to) if to.len() > MAX_PATH => "a path has at most 4,096 bytes",
+        _ if member.path.len() > MAX_PATH => "its path is longer than 4,096 bytes",
+        TarKind::HardLink(to) if to.len() > MAX_PATH => "its target is longer than 4,096 bytes",
         _ if relative(&member.path).is_none() => "its name contains `..`",
         TarKind::HardLink(to) if relative(to).is_none() => "its target contains `..`",
         _ => return Ok(()),
@@ -145,7 +144,7 @@ fn rejected(error: FileError, path: &FilePath, member: &TarMember) -> ApiError {
         FileError::Invalid => (Errno::Inval, "the target of the link is empty"),
         FileError::Loop => (Errno::Inval, "its path has too many levels of symbolic links"),
         FileError::NameTooLong => {
-            (Errno::Inval, "a name has at most 255 bytes, and a whole path or link target 4,096")
+            (Errno::Inval, "the limit is 255 bytes for a name and 4,096 for a path or link target")
         }
         _ => return told(error, path),
     };

@@ -15,11 +15,9 @@ const BATCH: usize = 256;
 
 /// An entry with its name.
 pub struct WalkedEntry {
-    /// Its directory.
+    /// The directory that contains it.
     pub folder: Inode,
-    /// Its name.
     pub name: Arc<str>,
-    /// Its metadata.
     pub about: FileAbout,
     /// Its target, if it is a symbolic link.
     pub target: Option<Arc<str>>,

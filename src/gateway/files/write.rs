@@ -1,4 +1,4 @@
-//! A body as a file, and what else a PUT makes.
+//! Handles a PUT that creates a file, a directory or a symbolic link.
 
 use std::sync::Arc;
 
@@ -21,7 +21,8 @@ use crate::gateway::error::ApiError;
 use crate::gateway::state::{self, HandlerResult};
 use crate::gateway::values::tag;
 
-/// Makes a file of a body, in place of what is there. Missing parents are created once the body is complete.
+/// Writes the body to a file, replacing any existing one. Missing parents are created once the body
+/// is complete.
 pub async fn content(
     mount: Arc<TreeMount>,
     path: &FilePath,
@@ -37,7 +38,10 @@ pub async fn content(
     target.check_name().map_err(told)?;
     check(&condition, target.existing.as_ref(), path)?;
     if HttpBody::size_hint(&body).lower() > MAX_PUT {
-        let detail = format!("{path}: one request writes at most {}", format_size(MAX_PUT));
+        let detail = format!(
+            "{path}: the file exceeds the upload limit of {} per request",
+            format_size(MAX_PUT)
+        );
         return Err(ApiError::new(Errno::TooBig, detail));
     }
     let status = if target.existing.is_some() { StatusCode::OK } else { StatusCode::CREATED };
@@ -50,7 +54,7 @@ pub async fn content(
     let mut held = pieces.next(PIECE).await?;
     let len = held.as_ref().map_or(0, |held| held.bytes.len());
     let done = if len <= MAX_TOGETHER {
-        // A piece that is not full is the last one.
+        // Only the last chunk can be partial, so this is the whole body.
         let bytes = held.as_ref().map(|held| held.bytes.clone()).unwrap_or_default();
         mount.put_short_if(place.await?, bytes, condition).await
     } else {
@@ -70,7 +74,8 @@ pub async fn content(
     Ok(answer)
 }
 
-/// Makes a folder or a link. A folder that is there is as good as a new one where its parents are made, too.
+/// Creates a directory or a symbolic link. With `parents`, an existing directory is not an error,
+/// as with `mkdir -p`.
 pub async fn make(
     mount: &Arc<TreeMount>,
     path: &FilePath,
@@ -99,7 +104,7 @@ pub async fn make(
                 let view = mount.look(|tree| view(tree, path.name(), made));
                 return state::json(StatusCode::CREATED, &view.map_err(told)?);
             }
-            // Another request was first.
+            // A concurrent request created the entry first.
             Err(FileError::Exists) => {
                 let found = mount.look(|tree| tree.about_child(folder, &name));
                 existing = found.map_err(told)?;

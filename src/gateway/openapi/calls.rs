@@ -17,47 +17,54 @@ pub fn describe(api: &mut OperationSet) {
 }
 
 fn calls(api: &mut OperationSet) {
-    api.add("GET /v1/calls", "listCalls", "List living calls, or also ended ones")
-        .query("user", Text, "Only those of this user.")
-        .query("limit", Number, "At most so many, 1 to 10,000; 1,000 unless given.")
-        .query("phase", Text, "Some of `queued,running,done,failed`, or `all`. Lists roots.")
-        .query("function", Text, "Only roots of this function, `USER/NAME`; also ended ones.")
-        .query("after", Text, "The `next` of the page before.")
+    api.add("GET /v1/calls", "listCalls", "List active or finished calls")
+        .query("user", Text, "List only this user's calls.")
+        .query("limit", Number, "The page size, 1 to 10,000. Defaults to 1,000.")
+        .query(
+            "phase",
+            Text,
+            "A subset of `queued,running,done,failed`, or `all`. Lists root calls.",
+        )
+        .query("function", Text, "List only root calls of `USER/NAME`, including finished ones.")
+        .query("after", Text, "The `next` value of the previous page.")
         .returns::<CallsView>();
     api.add("GET /v1/calls/{id}", "getCall", "Show the record of a call")
-        .query("wait", Time, "Wait so long for its end, 5 minutes at most.")
+        .query("wait", Time, "How long to wait for the call to finish, at most 5 minutes.")
         .returns::<CallView>();
-    api.add("DELETE /v1/calls/{id}", "cancelCall", "Cancel a call and all below it")
-        .response(200, "It was told to end. If it had ended before, `ended` is its record.")
+    api.add("DELETE /v1/calls/{id}", "cancelCall", "Cancel a call and its descendants")
+        .response(
+            200,
+            "Cancellation was requested. If the call had finished, `ended` is its record.",
+        )
         .json::<CancelledView>();
-    api.add("POST /v1/calls/{id}/retry", "retryCall", "Run a failed accepted call again")
-        .response(202, "The new call is accepted.")
+    api.add("POST /v1/calls/{id}/retry", "retryCall", "Retry a failed durable call")
+        .response(202, "The new call was accepted.")
         .json::<SubmittedView>();
     api.add("GET /v1/calls/{id}/output", "getOutput", "Read the output of a call")
-        .query("failed", Switch, "Also if the call failed.")
+        .query("failed", Switch, "Return the output even if the call failed.")
         .response(200, "The output.")
         .raw(BYTES);
     api.add("GET /v1/calls/{id}/logs", "getLog", "Read the log of a call")
-        .query("follow", Switch, "Send it while it is written, until the call ends.")
+        .query("follow", Switch, "Stream the log until the call finishes.")
         .response(200, "What the call wrote to stdout and stderr.")
         .raw(BYTES)
         .raw(TEXT);
-    api.add("GET /v1/calls/{id}/tree", "getTree", "Show the tree that a call is in")
-        .query("limit", Number, "At most so many spans, 1 to 5,000; 1,000 unless given.")
+    api.add("GET /v1/calls/{id}/tree", "getTree", "Show the call tree that contains a call")
+        .query("limit", Number, "The maximum number of spans, 1 to 5,000. Defaults to 1,000.")
         .returns::<SpansView>();
 }
 
 fn jobs(api: &mut OperationSet) {
-    api.add("GET /v1/jobs", "listJobs", "List MPI jobs that live or ended lately")
-        .query("limit", Number, "At most so many, 1 to 5,000; 1,000 unless given.")
+    api.add("GET /v1/jobs", "listJobs", "List active and recently finished MPI jobs")
+        .query("limit", Number, "The maximum number of jobs, 1 to 5,000. Defaults to 1,000.")
         .returns::<SpansView>();
     api.add("PUT /v1/calls/{id}/stdin", "sendStdin", "Send stdin to a job")
-        .query("at", Number, "The position of the body's first byte.")
-        .query("end", Switch, "This is the last piece.")
+        .query("at", Number, "The offset of the body's first byte.")
+        .query("end", Switch, "Close stdin after this body.")
         .body("At most 64 KiB.")
         .returns::<StdinView>();
     api.add("GET /v1/calls/{id}/files", "listJobFiles", "List the files that ranks wrote")
-        .query("since", Number, "The `at` of an earlier answer: only what changed after it.")
+        .query("since", Number, "List only changes since the response that had this `at` value.")
         .returns::<JobFilesView>();
     api.add("GET /v1/calls/{id}/files/{path}", "getJobFile", "Read a file of a job")
         .with(ranged_read);
@@ -66,15 +73,15 @@ fn jobs(api: &mut OperationSet) {
     api.add("DELETE /v1/calls/{id}/files/{path}", "deleteJobFile", "Remove a file of a job")
         .with(file_conditions)
         .returns::<DeletedView>();
-    api.add("GET /v1/calls/{id}/wanted", "listWantedParts", "List parts that ranks wait for")
-        .query("wait", Time, "Wait so long until there is one, 20 seconds at most.")
+    api.add("GET /v1/calls/{id}/wanted", "listWantedParts", "List the file parts that ranks need")
+        .query("wait", Time, "How long to wait for a part to be needed, at most 20 seconds.")
         .returns::<WantedView>();
-    api.add("PUT /v1/calls/{id}/wanted/{part}", "sendPart", "Send a part of a file")
-        .query("keep", Switch, "Keep it for the user's next jobs.")
+    api.add("PUT /v1/calls/{id}/wanted/{part}", "sendPart", "Upload a part of a file")
+        .query("keep", Switch, "Cache the part for the user's later jobs.")
         .body("The bytes of the part.")
         .returns::<WantedView>();
-    api.add("POST /v1/calls/{id}/wanted/{part}", "offerPart", "Use a part of an earlier job")
-        .required("hash", "The BLAKE3 hash of its bytes, in hexadecimal digits.")
-        .response(200, "Names the part if it has to be sent.")
+    api.add("POST /v1/calls/{id}/wanted/{part}", "offerPart", "Reuse a cached part of a file")
+        .required("hash", "The BLAKE3 hash of the part, in hexadecimal.")
+        .response(200, "Lists the part if it must still be uploaded.")
         .json::<WantedView>();
 }

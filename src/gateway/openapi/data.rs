@@ -15,19 +15,19 @@ pub fn describe(api: &mut OperationSet) {
 
 fn state(api: &mut OperationSet) {
     api.add("GET /v1/state/{user}", "listValues", "List values")
-        .query("prefix", Text, "Only keys that begin so.")
-        .query("after", Text, "The `next` of the page before.")
-        .query("limit", Number, "At most so many, 1 to 1,000.")
+        .query("prefix", Text, "List only keys with this prefix.")
+        .query("after", Text, "The `next` value of the previous page.")
+        .query("limit", Number, "The page size, 1 to 1,000.")
         .returns::<ValuesView>();
     api.add("GET /v1/state/{user}/{key}", "getValue", "Read a value")
-        .query("info", Switch, "Describe it instead.")
+        .query("info", Switch, "Return the value's metadata instead.")
         .with(ranged_read)
         .json::<InfoView>();
     api.add("PUT /v1/state/{user}/{key}", "putValue", "Write a value")
-        .query("offset", Number, "Write at this position instead of replacing the value.")
+        .query("offset", Number, "Write at this offset instead of replacing the value.")
         .with(conditions)
-        .body("The bytes.")
-        .response(201, "It was created.")
+        .body("The data to write.")
+        .response(201, "The value was created.")
         .json::<ValueView>()
         .with(version)
         .returns::<ValueView>()
@@ -36,77 +36,78 @@ fn state(api: &mut OperationSet) {
         .with(conditions)
         .returns::<DeletedView>();
     api.add("GET /v1/locks", "listLocks", "List global locks with holders and waiters")
-        .query("user", Text, "Only those on this user's values.")
+        .query("user", Text, "List only locks on this user's values.")
         .returns::<LocksView>();
-    api.add("GET /v1/shards", "listShards", "List shards with their owners")
+    api.add("GET /v1/shards", "listShards", "List shards with their primaries")
         .returns::<ShardsView>();
 }
 
 fn files(api: &mut OperationSet) {
     for (path, id, what) in [
-        ("/v1/files/{user}", "Root", "a user's top folder"),
-        ("/v1/files/{user}/", "RootFolder", "a user's top folder"),
-        ("/v1/files/{user}/{path}", "File", "a file or a folder"),
+        ("/v1/files/{user}", "Root", "a user's root directory"),
+        ("/v1/files/{user}/", "RootFolder", "a user's root directory"),
+        ("/v1/files/{user}/{path}", "File", "a file or directory"),
     ] {
         api.add(&format!("GET {path}"), &format!("get{id}"), &format!("Read {what}"))
-            .query("after", Text, "Of a folder: the `next` of the page before.")
-            .query("most", Number, "Of a folder: at most so many names, 1 to 10,000.")
-            .query("info", Switch, "Describe it instead.")
-            .query("usage", Switch, "Say how much is in it instead.")
-            .query("pack", Switch, "Return it as a tar archive.")
+            .query("after", Text, "For a directory: the `next` value of the previous page.")
+            .query("most", Number, "For a directory: the page size, 1 to 10,000.")
+            .query("info", Switch, "Return the entry's metadata instead.")
+            .query("usage", Switch, "Return the number of entries and their total size instead.")
+            .query("pack", Switch, "Return a tar archive instead.")
             .with(ranged_read)
             .raw("application/x-tar")
             .json::<FilesView>()
             .json::<FileView>()
             .json::<UsageView>();
         api.add(&format!("PUT {path}"), &format!("put{id}"), &format!("Write {what}"))
-            .query("folder", Switch, "Make a folder.")
-            .query("link", Text, "Make a symbolic link to this path.")
+            .query("folder", Switch, "Create a directory.")
+            .query("link", Text, "Create a symbolic link to this path.")
             .query("unpack", Switch, "Unpack the body, a plain or gzipped tar archive, here.")
             .with(file_write)
             .json::<UsageView>();
     }
-    api.add("DELETE /v1/files/{user}/{path}", "deleteFile", "Remove a file or a folder")
-        .query("recursive", Switch, "With all that is in the folder.")
+    api.add("DELETE /v1/files/{user}/{path}", "deleteFile", "Remove a file or directory")
+        .query("recursive", Switch, "Also remove the directory's contents.")
         .with(file_conditions)
         .returns::<DeletedView>();
-    api.add("POST /v1/files/{user}/{path}", "moveFile", "Move or copy a file or a folder")
-        .query("rename", Text, "Move it to this path.")
-        .query("copy", Text, "Copy it to this path.")
-        .query("parents", Switch, "Make missing folders.")
+    api.add("POST /v1/files/{user}/{path}", "moveFile", "Move or copy a file or directory")
+        .query("rename", Text, "Move the entry to this path.")
+        .query("copy", Text, "Copy the entry to this path.")
+        .query("parents", Switch, "Create missing parent directories.")
         .with(file_conditions)
         .returns::<FileView>();
 }
 
-/// Reads bytes that have a version. Ends in the response 200, so that the caller can add to that.
+/// Describes a conditional range read. The 200 response comes last, so that the caller can extend
+/// it.
 pub fn ranged_read(operation: &mut OperationBuilder<'_>) {
     operation
         .with(conditions)
-        .header("Range", "One range of bytes, as in `bytes=0-99`.")
-        .header("If-Range", "The range only at this version, else all bytes.")
-        .header("If-Modified-Since", "Of a file: only if it was modified after this date.")
-        .response(304, "It is at the version of `If-None-Match`.")
+        .header("Range", "A single byte range, such as `bytes=0-99`.")
+        .header("If-Range", "Apply `Range` only at this version; otherwise return all bytes.")
+        .header("If-Modified-Since", "For a file: return it only if it changed after this date.")
+        .response(304, "The version matches `If-None-Match`.")
         .with(version)
-        .response(206, "The range.")
+        .response(206, "The requested range.")
         .raw(BYTES)
         .with(version)
-        .sets("Content-Range", "Which bytes these are, of how many.")
-        .response(200, "The bytes, or what a parameter asks for.")
+        .sets("Content-Range", "The returned range and the total size.")
+        .response(200, "The content, or the representation that a parameter selects.")
         .raw(BYTES)
         .with(version)
-        .sets("Last-Modified", "Of a file: when it changed last.")
+        .sets("Last-Modified", "For a file: its modification time.")
         .sets("Accept-Ranges", "`bytes`.");
 }
 
-/// Writes a file. Ends in the response 200, likewise.
+/// Describes a file write. The 200 response comes last, so that the caller can extend it.
 pub fn file_write(operation: &mut OperationBuilder<'_>) {
     operation
-        .query("parents", Switch, "Make missing folders.")
-        .query("mode", Text, "Permissions in octal digits, as in `644`.")
-        .query("modified", Text, "When it changed last, as in `2026-12-22T05:01:06Z`.")
+        .query("parents", Switch, "Create missing parent directories.")
+        .query("mode", Text, "The permissions in octal, such as `644`.")
+        .query("modified", Text, "The modification time, such as `2026-12-22T05:01:06Z`.")
         .with(file_conditions)
-        .body("The bytes.")
-        .response(201, "It was created.")
+        .body("The file's content.")
+        .response(201, "The entry was created.")
         .json::<FileView>()
         .with(version)
         .returns::<FileView>()
@@ -115,15 +116,19 @@ pub fn file_write(operation: &mut OperationBuilder<'_>) {
 
 /// The preconditions of a request that changes files.
 pub fn file_conditions(operation: &mut OperationBuilder<'_>) {
-    operation
-        .with(conditions)
-        .header("If-Unmodified-Since", "Only if it was not modified after this date.");
+    operation.with(conditions).header(
+        "If-Unmodified-Since",
+        "Proceed only if the entry has not changed since this date.",
+    );
 }
 
 fn conditions(operation: &mut OperationBuilder<'_>) {
     operation
-        .header("If-Match", "Only at one of these versions; `*`: only if it exists.")
-        .header("If-None-Match", "Not at these versions; `*`: only if it does not exist.");
+        .header("If-Match", "Proceed only at one of these versions; with `*`, only if it exists.")
+        .header(
+            "If-None-Match",
+            "Proceed only at other versions; with `*`, only if it does not exist.",
+        );
 }
 
 fn version(operation: &mut OperationBuilder<'_>) {

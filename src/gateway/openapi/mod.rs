@@ -1,8 +1,8 @@
-//! The description of the API in OpenAPI 3.1.
+//! The OpenAPI 3.1 description of the API.
 //!
-//! Paths, methods and access come from the table of routes, schemas from the types of
-//! [`api`](crate::api). The files here add what each route reads and answers. Tests compare that
-//! with what the handlers accept, and with docs/http.md.
+//! Paths, methods and access levels come from the route table, and schemas from the types in
+//! [`api`](crate::api). The submodules add each route's parameters and responses. Tests compare
+//! them with what the handlers accept and with docs/http.md.
 
 mod calls;
 mod cluster;
@@ -17,8 +17,8 @@ use self::operation::OperationSet;
 use super::access::RouteAccess;
 use crate::api::calls::{CALL_HEADER, ErrorBody};
 
-const ABOUT: &str = "Runs WebAssembly functions on a cluster of equal nodes. Every node answers \
-                     every request. Where there is GET, there is HEAD.";
+const ABOUT: &str = "Runs WebAssembly functions on a cluster of peer nodes. Any node can serve any request. \
+     Every GET route also supports HEAD.";
 
 /// Describes routes, each given as its method, path and access.
 pub fn document(routes: impl Iterator<Item = (&'static str, &'static str, RouteAccess)>) -> Value {
@@ -38,7 +38,7 @@ pub fn document(routes: impl Iterator<Item = (&'static str, &'static str, RouteA
         match access {
             RouteAccess::Open => operation["security"] = json!([]),
             RouteAccess::User => {}
-            RouteAccess::Admin => operation["description"] = json!("For admins only."),
+            RouteAccess::Admin => operation["description"] = json!("Requires the admin role."),
         }
         paths[&path]["parameters"] = route.split('/').filter_map(path_parameter).collect();
         paths[&path][method.to_lowercase()] = operation;
@@ -61,7 +61,7 @@ pub fn document(routes: impl Iterator<Item = (&'static str, &'static str, RouteA
             "securitySchemes": { "token": {
                 "type": "http",
                 "scheme": "bearer",
-                "description": "A user's token. Not needed on loopback until a user is added.",
+                "description": "A user's API token. Not required on loopback until a user is added.",
             }},
         },
     })
@@ -70,11 +70,11 @@ pub fn document(routes: impl Iterator<Item = (&'static str, &'static str, RouteA
 fn path_parameter(segment: &str) -> Option<Value> {
     let name = segment.strip_prefix('{')?.strip_suffix('}')?.trim_start_matches('*');
     let about = match name {
-        "user" => "A user's name: the caller's own, or any for an admin.",
-        "id" => "The id: 32 hexadecimal digits of a call, or as `n3` of a node.",
-        "key" => "The value's key. Slashes in it may be percent-encoded or not.",
-        "path" => "The file's path. Slashes in it may be percent-encoded or not.",
-        "part" => "The number of the file and that of the part, as in `3.0`.",
+        "user" => "A user name. Only admins may name a user other than themselves.",
+        "id" => "A call id (32 hexadecimal digits) or a node id (such as `n3`).",
+        "key" => "The value's key. Percent-encoding of slashes is optional.",
+        "path" => "The file's path. Percent-encoding of slashes is optional.",
+        "part" => "The file index and the part index, such as `3.0`.",
         "token" => "The token's id.",
         _ => "The name.",
     };
@@ -87,13 +87,13 @@ fn path_parameter(segment: &str) -> Option<Value> {
 fn error_response(api: &mut OperationSet) -> Value {
     let header = |about: &str| json!({ "description": about, "schema": { "type": "string" } });
     json!({
-        "description": "An error: `code` says which, `detail` what to do.",
+        "description": "An error. `code` identifies it, and `detail` gives the cause and the remedy.",
         "content": { "application/json": { "schema": api.schemas.subschema_for::<ErrorBody>() } },
         "headers": {
-            "Retry-After": header("With 429 and 503: seconds after which to try again."),
-            "Allow": header("With 405: the methods of the path."),
-            "WWW-Authenticate": header("With 401: asks for a token."),
-            CALL_HEADER: header("The call that failed, if one was made."),
+            "Retry-After": header("With 429 and 503: the number of seconds to wait before retrying."),
+            "Allow": header("With 405: the methods that the path supports."),
+            "WWW-Authenticate": header("With 401: the bearer token challenge."),
+            CALL_HEADER: header("The id of the failed call, if one was started."),
         },
     })
 }

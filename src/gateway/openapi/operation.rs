@@ -1,24 +1,22 @@
-//! Builds OpenAPI's description of one operation.
+//! A builder for OpenAPI operation objects.
 
 use std::collections::BTreeMap;
 
 use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Value, json};
 
-/// The media type of plain bytes.
 pub const BYTES: &str = "application/octet-stream";
-/// The media type of text.
 pub const TEXT: &str = "text/plain";
 const JSON: &str = "application/json";
 
-/// What a query parameter holds.
+/// The type of a query parameter.
 #[derive(Clone, Copy)]
 pub enum ParameterKind {
     Text,
     /// Text, and the parameter may be repeated.
     Texts,
     Number,
-    /// On if it is there, unless it is `false`.
+    /// True if present, unless its value is `false`.
     Switch,
     Size,
     Time,
@@ -39,10 +37,10 @@ impl ParameterKind {
     }
 }
 
-/// Operations by their request, as in `GET /v1/calls`, and the schemas that they refer to.
+/// Operations, keyed by method and path (`GET /v1/calls`), and the schemas that they refer to.
 pub struct OperationSet {
     pub schemas: SchemaGenerator,
-    /// The group of the operations that are added next.
+    /// The tag of the operations that are added next.
     pub tag: &'static str,
     operations: BTreeMap<String, Value>,
 }
@@ -60,45 +58,43 @@ impl OperationSet {
         OperationBuilder { operation, schemas: &mut self.schemas, status: String::new() }
     }
 
-    /// The operation of a request; null if there is none.
+    /// Removes and returns an operation, or null if there is none.
     pub fn take(&mut self, request: &str) -> Value {
         self.operations.remove(request).unwrap_or_default()
     }
 }
 
-/// Adds to an operation.
 pub struct OperationBuilder<'a> {
     operation: &'a mut Value,
     schemas: &'a mut SchemaGenerator,
-    /// Of the response that was added last.
+    /// The status of the most recently added response.
     status: String,
 }
 
 impl OperationBuilder<'_> {
-    /// Adds what several operations share.
+    /// Applies a description that several operations share.
     pub fn with(&mut self, shared: fn(&mut OperationBuilder<'_>)) -> &mut Self {
         shared(self);
         self
     }
 
-    /// A query parameter.
     pub fn query(&mut self, name: &str, kind: ParameterKind, about: &str) -> &mut Self {
         self.parameter(name, about, json!({ "in": "query", "schema": kind.schema() }))
     }
 
-    /// A query parameter that must be there.
+    /// Adds a required query parameter.
     pub fn required(&mut self, name: &str, about: &str) -> &mut Self {
         let schema = ParameterKind::Text.schema();
         self.parameter(name, about, json!({ "in": "query", "required": true, "schema": schema }))
     }
 
-    /// A header of the request.
+    /// Adds a request header.
     pub fn header(&mut self, name: &str, about: &str) -> &mut Self {
         let schema = ParameterKind::Text.schema();
         self.parameter(name, about, json!({ "in": "header", "schema": schema }))
     }
 
-    /// A header of the request that holds JSON.
+    /// Adds a request header that holds JSON.
     pub fn json_header<T: JsonSchema>(&mut self, name: &str, about: &str) -> &mut Self {
         let content = self.schemas.subschema_for::<T>();
         let schema =
@@ -106,21 +102,20 @@ impl OperationBuilder<'_> {
         self.parameter(name, about, json!({ "in": "header", "schema": schema }))
     }
 
-    /// The request's body is bytes.
+    /// Sets a binary request body.
     pub fn body(&mut self, about: &str) -> &mut Self {
         let content = json!({ BYTES: { "schema": raw_schema(BYTES) } });
         self.operation["requestBody"] = json!({ "description": about, "content": content });
         self
     }
 
-    /// The request's body is JSON.
     pub fn json_body<T: JsonSchema>(&mut self) -> &mut Self {
         let content = json!({ JSON: { "schema": self.schemas.subschema_for::<T>() } });
         self.operation["requestBody"] = json!({ "required": true, "content": content });
         self
     }
 
-    /// The usual response: 200 with JSON.
+    /// Adds a 200 response with a JSON body.
     pub fn returns<T: JsonSchema>(&mut self) -> &mut Self {
         self.response(200, "Success.").json::<T>()
     }
@@ -132,7 +127,7 @@ impl OperationBuilder<'_> {
         self
     }
 
-    /// The response can be this JSON.
+    /// Adds a JSON schema to the alternatives for the current response.
     pub fn json<T: JsonSchema>(&mut self) -> &mut Self {
         let new = self.schemas.subschema_for::<T>().to_value();
         let schema = &mut self.last_response()["content"][JSON]["schema"];
@@ -145,13 +140,13 @@ impl OperationBuilder<'_> {
         self
     }
 
-    /// The response can be of this media type.
+    /// Adds a media type to the current response.
     pub fn raw(&mut self, media: &str) -> &mut Self {
         self.last_response()["content"][media]["schema"] = raw_schema(media);
         self
     }
 
-    /// The response has this header.
+    /// Adds a header to the current response.
     pub fn sets(&mut self, name: &str, about: &str) -> &mut Self {
         let header = json!({ "description": about, "schema": ParameterKind::Text.schema() });
         self.last_response()["headers"][name] = header;

@@ -1,4 +1,4 @@
-//! Requests to the collector, and which of them are tried again.
+//! The HTTP client for the collector, with retries.
 
 use std::time::Duration;
 
@@ -13,16 +13,16 @@ use crate::config::OtlpEndpoint;
 
 /// OpenTelemetry's variable for headers, such as the key of a hosted collector.
 const HEADERS: &str = "OTEL_EXPORTER_OTLP_HEADERS";
-/// Longest time of one request: OpenTelemetry's default.
+/// OpenTelemetry's default.
 const REQUEST_TIME: Duration = Duration::from_secs(10);
-/// Tries after the first one, and the pauses before them: enough for a collector that restarts.
+/// The retries and their delays are enough to outlast a restart of the collector.
 const RETRIES: u32 = 5;
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
-/// Most bytes of a response that are read: the usual limit of OTLP messages.
+/// The usual size limit of OTLP messages.
 const MAX_RESPONSE: usize = 4 << 20;
-/// Most characters of a collector's message that are logged.
+/// The maximum number of characters of a collector's message that are logged.
 const MAX_MESSAGE: usize = 500;
 
 /// OTLP's `ExportTracePartialSuccess`. The default means that all spans were accepted.
@@ -59,7 +59,8 @@ pub struct OtlpCollector {
 
 impl OtlpCollector {
     pub fn new(endpoint: &OtlpEndpoint) -> anyhow::Result<Self> {
-        // The client takes the process's provider. This fails only if there is one already.
+        // The client uses the process's crypto provider. This fails only if one is already
+        // installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let mut headers = parse_headers(&std::env::var(HEADERS).unwrap_or_default())
             .with_context(|| format!("invalid {HEADERS}: expected NAME=VALUE,NAME=VALUE"))?;
@@ -67,18 +68,19 @@ impl OtlpCollector {
         let mut client = reqwest::Client::builder()
             .user_agent(concat!("faasm/", env!("CARGO_PKG_VERSION")))
             .default_headers(headers)
-            // The headers may hold a key, which is for this collector alone.
+            // The headers may contain a key, which must not be sent to another host.
             .redirect(reqwest::redirect::Policy::none())
             .timeout(REQUEST_TIME);
         if endpoint.url().scheme() == "http" {
-            // A collector nearby: it is behind no proxy, and the machine needs no certificates.
+            // A plain HTTP collector is assumed to be local: it needs neither a proxy nor root
+            // certificates.
             client = client.no_proxy().tls_certs_only([]);
         }
-        let client = client.build().context("cannot make a client for the OTLP collector")?;
+        let client = client.build().context("failed to create the OTLP client")?;
         Ok(Self { client, url: endpoint.url().clone() })
     }
 
-    /// Sends one request, again after the failures that OTLP calls retryable.
+    /// Sends one request, and retries the failures that OTLP defines as retryable.
     pub async fn send(&self, request: Bytes) -> anyhow::Result<PartialSuccess> {
         let collector = self.url.origin().ascii_serialization();
         let mut pauses = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
@@ -89,14 +91,18 @@ impl OtlpCollector {
                 Ok(answer) if answer.status().is_success() => {
                     return Ok(partial_success(answer).await);
                 }
-                Ok(answer) if matches!(answer.status().as_u16(), 429 | 502..=504) => {
-                    (anyhow!("it answers {}", answer.status()), retry_after(answer.headers()))
+                Ok(answer) if matches!(answer.status().as_u16(), 429 | 502..=504) => (
+                    anyhow!("it responded with {}", answer.status()),
+                    retry_after(answer.headers()),
+                ),
+                Ok(answer) => {
+                    bail!("the OTLP collector {collector} responded with {}", answer.status())
                 }
-                Ok(answer) => bail!("the OTLP collector {collector} answers {}", answer.status()),
                 Err(error) => (error.without_url().into(), None),
             };
             if retries == RETRIES {
-                let what = format!("{collector} takes no OTLP over HTTP (usually port 4318)");
+                let what =
+                    format!("{collector} is not accepting OTLP over HTTP (usually port 4318)");
                 return Err(error.context(what));
             }
             retries += 1;
@@ -105,8 +111,8 @@ impl OtlpCollector {
     }
 }
 
-/// Reads the body of a successful response. The request must not be repeated whatever it says, so
-/// a body that cannot be read leaves the status as the only answer.
+/// Reads the body of a successful response. The request must not be retried, so an unreadable body
+/// counts as a full success.
 async fn partial_success(mut answer: reqwest::Response) -> PartialSuccess {
     let mut body = Vec::new();
     while body.len() <= MAX_RESPONSE

@@ -1,5 +1,5 @@
-//! Spans as an `ExportTraceServiceRequest`. The numbers of fields are those of OpenTelemetry's
-//! `trace.proto`, `resource.proto` and `common.proto`, version 1, which are stable.
+//! Encodes spans as an `ExportTraceServiceRequest`. The field numbers come from the stable version
+//! 1 of OpenTelemetry's `trace.proto`, `resource.proto` and `common.proto`.
 
 use protobuf::{CodedOutputStream, ProtobufResult};
 
@@ -10,7 +10,7 @@ const KIND_INTERNAL: i32 = 1;
 const KIND_SERVER: i32 = 2;
 const STATUS_ERROR: i32 = 2;
 
-/// Whose spans they are.
+/// Identifies the node that produced the spans.
 pub struct OtlpResource {
     pub cluster: String,
     pub node: NodeId,
@@ -47,7 +47,7 @@ pub fn request(resource: &OtlpResource, spans: &[CallSpan]) -> ProtobufResult<Ve
 fn write_span(out: &mut CodedOutputStream<'_>, span: &CallSpan) -> ProtobufResult<()> {
     out.write_bytes(1, &span.trace.to_be_bytes())?;
     out.write_bytes(2, &span_id(span.call, span.attempt).to_be_bytes())?;
-    // A call does not know which try of its parent made it.
+    // A call does not know which attempt of its parent started it.
     let parent = span.parent.map_or(span.caller_span, |call| span_id(call, Attempt::default()));
     if parent != 0 {
         out.write_bytes(4, &parent.to_be_bytes())?;
@@ -69,7 +69,7 @@ fn write_span(out: &mut CodedOutputStream<'_>, span: &CallSpan) -> ProtobufResul
     out.write_bytes(15, &status)
 }
 
-/// Of a first try, the first 16 digits of the call's id. Never 0, which means none.
+/// For a first attempt, the first 16 digits of the call id. Never 0, which means no span.
 fn span_id(call: CallId, attempt: Attempt) -> u64 {
     ((call.0 >> 64) as u64 ^ u64::from(attempt.tries())).max(1)
 }

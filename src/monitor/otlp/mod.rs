@@ -1,6 +1,6 @@
-//! Sends spans to a collector of OpenTelemetry, by OTLP over HTTP in its binary encoding.
+//! Exports spans to an OpenTelemetry collector, using OTLP over HTTP with protobuf encoding.
 //!
-//! Calls never wait for the collector: spans that find the queue full are dropped and counted.
+//! Calls never wait for the collector: when the queue is full, spans are dropped and counted.
 
 mod collector;
 mod encode;
@@ -18,16 +18,16 @@ use super::span::CallSpan;
 use crate::config::MonitorOptions;
 use crate::id::NodeId;
 
-/// Spans that may wait: about a second of a node that does nothing but chain calls.
+/// Holds about one second of spans from a node that only chains calls.
 const QUEUE: usize = 65_536;
-/// Most spans of one request. With the longest errors it stays below the 4 MiB that collectors take.
+/// Keeps a request below the collectors' limit of 4 MiB, even with the longest error details.
 const BATCH: usize = 512;
-/// How long spans gather after a request that was not full.
+/// How long spans accumulate after a partial batch.
 const GATHER: Duration = Duration::from_millis(250);
-/// Least time between two log lines about partial successes.
+/// The minimum time between log lines about partial successes.
 const REMARK_PERIOD: Duration = Duration::from_secs(60);
 
-/// The way to a collector.
+/// A handle to the export task.
 pub struct OtlpExporter {
     queue: mpsc::Sender<CallSpan>,
     percent: u8,
@@ -61,11 +61,11 @@ impl OtlpExporter {
         }
     }
 
-    /// Takes no more spans, and waits at most `grace` until the queued ones are sent.
+    /// Stops accepting spans, and waits up to `grace` for the queued ones to be sent.
     pub(super) async fn stop(&self, grace: Duration) {
         self.stopping.send_replace(true);
         if tokio::time::timeout(grace, self.stopping.closed()).await.is_err() {
-            tracing::warn!("the last spans have not reached the OTLP collector");
+            tracing::warn!("timed out sending the remaining spans to the OTLP collector");
         }
     }
 }
@@ -114,8 +114,10 @@ async fn export(
         }
         // One line for each outage, not for each request.
         match (&sent, failing) {
-            (Err(error), false) => tracing::warn!("spans are dropped: {error:#}"),
-            (Ok(_), true) => tracing::info!("the OTLP collector takes spans again"),
+            (Err(error), false) => {
+                tracing::warn!("failed to export spans; dropping them: {error:#}")
+            }
+            (Ok(_), true) => tracing::info!("the OTLP collector is accepting spans again"),
             _ => {}
         }
         failing = sent.is_err();
