@@ -277,7 +277,7 @@ pub enum IdError {
          dot"
     )]
     Name(String),
-    #[error("`{0}` is a local path; names in the cluster start with a user, as in alice/hello")]
+    #[error("`{0}` is a path on this machine; cluster names start with a user, as in alice/hello")]
     Path(String),
     #[error("invalid function name `{0}`: expected USER/NAME, as in alice/hello")]
     Function(String),

@@ -166,7 +166,7 @@ pub struct SummaryView {
     pub depth: u32,
     /// `queued`, `running` or `done`.
     pub phase: String,
-    /// The start of its age in the listing, in microseconds since 1970.
+    /// When it started running, or else when it arrived, in microseconds since 1970.
     pub since_us: u64,
     /// For an MPI job, its progress or what it is waiting for.
     #[serde(default, skip_serializing_if = "String::is_empty")]

@@ -17,8 +17,8 @@ use self::operation::OperationSet;
 use super::access::RouteAccess;
 use crate::api::calls::{CALL_HEADER, ErrorBody};
 
-const ABOUT: &str = "Runs WebAssembly functions on a cluster of peer nodes. Any node can serve any request. \
-     Every GET route also supports HEAD.";
+const ABOUT: &str = "Runs WebAssembly functions on a cluster of peer nodes. Any node can serve \
+     any request. Every GET route also supports HEAD.";
 
 /// Describes routes, each given as its method, path and access.
 pub fn document(routes: impl Iterator<Item = (&'static str, &'static str, RouteAccess)>) -> Value {
@@ -61,7 +61,7 @@ pub fn document(routes: impl Iterator<Item = (&'static str, &'static str, RouteA
             "securitySchemes": { "token": {
                 "type": "http",
                 "scheme": "bearer",
-                "description": "A user's API token. Not required on loopback until a user is added.",
+                "description": "An API token. Not required on loopback until a user is added.",
             }},
         },
     })
@@ -87,10 +87,10 @@ fn path_parameter(segment: &str) -> Option<Value> {
 fn error_response(api: &mut OperationSet) -> Value {
     let header = |about: &str| json!({ "description": about, "schema": { "type": "string" } });
     json!({
-        "description": "An error. `code` identifies it, and `detail` gives the cause and the remedy.",
+        "description": "An error. `code` identifies it, and `detail` explains it.",
         "content": { "application/json": { "schema": api.schemas.subschema_for::<ErrorBody>() } },
         "headers": {
-            "Retry-After": header("With 429 and 503: the number of seconds to wait before retrying."),
+            "Retry-After": header("With 429 and 503: the seconds to wait before retrying."),
             "Allow": header("With 405: the methods that the path supports."),
             "WWW-Authenticate": header("With 401: the bearer token challenge."),
             CALL_HEADER: header("The id of the failed call, if one was started."),
