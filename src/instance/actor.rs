@@ -1,10 +1,10 @@
-//! The actors of this component.
+//! The actors that run instances.
 //!
 //! | child | on failure | on shutdown |
 //! |---|---|---|
-//! | `InstanceSupervisor` | the guests go on; failed actors are not replaced | stopped with the runtime |
-//! | `InstanceActor`, one per live instance up to [`MOST_ACTORS`], and idle ones | its call ends with `FAASM_EFAILED`; the `InstanceSupervisor` adds a fresh idle one | dropped with the runtime; its call ends with `FAASM_EFAILED` |
-//! | a plain task for each further instance | its call ends with `FAASM_EFAILED` | the same |
+//! | `InstanceSupervisor` | guests keep running, but failed actors are no longer replaced | stopped with the runtime |
+//! | `InstanceActor`: one per live instance, plus idle ones, up to [`MAX_ACTORS`] | its call fails with `FAASM_EFAILED`, and the supervisor adds an idle actor | dropped with the runtime; its call fails with `FAASM_EFAILED` |
+//! | a plain task for each further instance | its call fails with `FAASM_EFAILED` | the same |
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -15,22 +15,21 @@ use tokio::runtime::Handle;
 
 use super::carrier::{CarriedGuests, GuestCarriers};
 
-/// Most actors. A new one takes 7 µs and 9 KiB, which is worth it if it runs many calls. Where more calls are alive,
-/// nearly all of them wait, and it would be a sixth of their memory.
+/// An actor costs 7 µs and 9 KiB, which pays off if it runs many calls. With more live calls than
+/// this, nearly all are blocked, and actors would account for a sixth of their memory.
 const MOST_ACTORS: usize = 256;
 
-/// The actors that run instances: idle ones wait here for the next call.
+/// The pool of actors that run instances.
 pub struct InstanceActors {
     idle: ArrayQueue<ActorRef<CarriedGuests>>,
     hired: AtomicUsize,
-    /// How they run their guests.
     pub carriers: Arc<GuestCarriers>,
     guest: Handle,
     supervisor: std::sync::OnceLock<ActorCell>,
 }
 
 impl InstanceActors {
-    /// Starts the supervisor on the guest runtime, with no actors yet.
+    /// Starts the supervisor on the guest runtime. Actors are spawned on demand.
     pub fn start(guest: Handle) -> Result<Arc<Self>, ractor::SpawnErr> {
         let crew = Arc::new_cyclic(|crew: &Weak<Self>| {
             let crew = crew.clone();
@@ -53,19 +52,19 @@ impl InstanceActors {
             InstanceSupervisor { crew: crew.clone() },
             (),
         )?;
-        // This is the first and only time.
+        // This cannot fail: nothing else sets the cell.
         let _ = crew.supervisor.set(supervisor.get_cell());
         Ok(crew.clone())
     }
 
-    /// Hands guests to an idle actor, to a new one, or to a task.
+    /// Hands guests to an idle actor, a new actor or, if the pool is full, a plain task.
     fn assign(self: &Arc<Self>, mut task: CarriedGuests) {
         while let Some(actor) = self.idle.pop() {
             match actor.cast(task) {
                 Ok(()) => return,
-                // It was stopped while idle.
+                // The actor was stopped while idle.
                 Err(MessagingErr::SendErr(unsent)) => task = unsent,
-                // The task is dropped, which tells its caller.
+                // Dropping the task notifies its caller.
                 Err(_) => return,
             }
         }
@@ -74,12 +73,12 @@ impl InstanceActors {
             let carriers = self.carriers.clone();
             self.guest.spawn(async move { carriers.carry(task).await });
         } else if let Some(actor) = self.hire() {
-            // If it fails the task is dropped, which tells its caller.
+            // On failure the task is dropped, which notifies its caller.
             let _ = actor.cast(task);
         }
     }
 
-    /// Actors that wait for a call.
+    /// The number of idle actors.
     #[cfg(test)]
     pub fn idle(&self) -> usize {
         self.idle.len()
@@ -93,15 +92,15 @@ impl InstanceActors {
         match hired {
             Ok((actor, _)) => Some(actor),
             Err(error) => {
-                tracing::error!(%error, "no actor for an instance could be spawned");
+                tracing::error!(%error, "failed to spawn an instance actor");
                 None
             }
         }
     }
 }
 
-/// Runs one call after the other, each in an instance of its own; and while its call waits, those
-/// that this has chained, until they wait or compute for long.
+/// Runs calls one after another, each in its own instance. While a call is blocked, the actor also
+/// runs the calls that it chained, until they block or yield.
 struct InstanceActor {
     crew: Arc<InstanceActors>,
 }
@@ -122,7 +121,7 @@ impl Actor for InstanceActor {
         (): &mut (),
     ) -> Result<(), ActorProcessingErr> {
         self.crew.carriers.carry(task).await;
-        // There is room for all.
+        // The queue has capacity for every actor.
         let _ = self.crew.idle.push(myself);
         Ok(())
     }
@@ -149,7 +148,7 @@ impl Actor for InstanceSupervisor {
         (): &mut (),
     ) -> Result<(), ActorProcessingErr> {
         if let SupervisionEvent::ActorFailed(actor, error) = event {
-            tracing::error!(actor = %actor.get_id(), %error, "an instance's actor failed");
+            tracing::error!(actor = %actor.get_id(), %error, "instance actor failed");
             if let Some(fresh) = self.crew.hire() {
                 let _ = self.crew.idle.push(fresh);
             }
@@ -175,7 +174,7 @@ mod tests {
             let (all_wait, tell) = (all_wait.clone(), tell.clone());
             actors.carriers.start(Box::pin(async move {
                 all_wait.wait().await;
-                assert!(guest + 1 < guests, "as a bug would");
+                assert!(guest + 1 < guests, "simulated bug");
                 tell.send(()).await.unwrap();
             }));
         }

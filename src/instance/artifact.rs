@@ -1,4 +1,4 @@
-//! Compiled modules on disk.
+//! The on-disk cache of compiled modules (artifacts).
 
 use std::fs;
 use std::io::{self, Read};
@@ -9,13 +9,13 @@ use bytes::Bytes;
 
 use crate::id::BlobHash;
 
-/// Largest artifact read, in bytes; compiled code is some ten times its module.
+/// Compiled code is roughly ten times the size of its module.
 const MAX_ARTIFACT: u64 = 2 << 30;
-/// Bytes of artifacts kept on disk; the oldest go first. They can be compiled again.
+/// The oldest artifacts are evicted above this size; they can be compiled again.
 const MAX_DISK: u64 = 8 << 30;
 const ENDING: &str = "cwasm";
 
-/// The folder of artifacts of one engine.
+/// The directory that holds the artifacts of one engine.
 pub struct ArtifactFolder {
     dir: PathBuf,
     engine: u64,
@@ -23,7 +23,7 @@ pub struct ArtifactFolder {
 }
 
 impl ArtifactFolder {
-    /// Makes the folder, and removes what an earlier process left half-written.
+    /// Creates the directory and removes partial files left by an earlier process.
     pub fn open(dir: PathBuf, engine: u64) -> io::Result<Self> {
         fs::create_dir_all(&dir)?;
         for entry in fs::read_dir(&dir)?.flatten() {
@@ -34,7 +34,7 @@ impl ArtifactFolder {
         Ok(Self { dir, engine, parts: AtomicU64::new(0) })
     }
 
-    /// The bytes kept for a module, unchecked.
+    /// Reads a module's artifact without verifying it.
     pub fn read(&self, wasm: &BlobHash) -> Option<Bytes> {
         let file = fs::File::open(self.path(wasm)).ok()?;
         let mut bytes = Vec::new();
@@ -42,13 +42,14 @@ impl ArtifactFolder {
         read.is_ok().then(|| Bytes::from(bytes))
     }
 
-    /// Keeps the artifact of a module. A node that cannot (a full disk) compiles again later.
+    /// Stores a module's artifact. A failure, such as a full disk, only means that the module is
+    /// compiled again later.
     pub fn write(&self, wasm: &BlobHash, bytes: &[u8]) {
         let part = self.parts.fetch_add(1, Ordering::Relaxed);
         let part = self.dir.join(format!("{}.part", part));
         let written = fs::write(&part, bytes).and_then(|()| fs::rename(&part, self.path(wasm)));
         if let Err(error) = written {
-            tracing::warn!(%wasm, %error, "the compiled module could not be kept on disk");
+            tracing::warn!(%wasm, %error, "failed to write the compiled module to disk");
             let _ = fs::remove_file(&part);
         }
         trim(&self.dir, MAX_DISK);
@@ -59,7 +60,7 @@ impl ArtifactFolder {
     }
 }
 
-/// Removes the oldest artifacts until the rest fits.
+/// Removes the oldest artifacts until the rest fit in `limit` bytes.
 fn trim(dir: &Path, limit: u64) {
     let Ok(listing) = fs::read_dir(dir) else { return };
     let mut files: Vec<_> = listing

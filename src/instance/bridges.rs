@@ -1,5 +1,6 @@
-//! Calls of functions that were declared otherwise than they are, as in C without headers. The linker
-//! has them trap; here they become calls that convert integers, as a workstation does unasked.
+//! Repairs calls to functions whose declaration differs from their definition, as in C without
+//! headers. The linker turns such calls into traps. This module replaces each trap with an adapter
+//! (a *bridge*) that converts integer arguments, which matches the behavior of native code.
 
 use std::collections::HashMap;
 
@@ -8,14 +9,15 @@ use wasmparser::{
     ExternalKind, FuncType, KnownCustom, Name, NameSectionReader, Parser, Payload, TypeRef, ValType,
 };
 
-/// Which function was meant, by the name of one that traps in its place. The linker makes such ones where files
-/// do not agree, the compiler where the calls within a file do not.
+/// The name of the function that a trapping stub stands in for. The linker generates stubs for
+/// mismatches between files, and the compiler for mismatches within a file.
 fn meant_by(name: &str) -> Option<&str> {
     let within_file = || Some(name.strip_prefix(".L")?.rsplit_once("_bitcast_invalid")?.0);
     name.strip_prefix("signature_mismatch:").or_else(within_file)
 }
 
-/// The module with those calls made; `None` if it has none, or is no module.
+/// Replaces the stubs with bridges. Returns `None` if there are none or the module cannot be
+/// parsed.
 pub fn bridged(wasm: &[u8]) -> Option<Vec<u8>> {
     let about = ModuleNotes::of(wasm).ok()?;
     let bridges: HashMap<u32, Function> = about
@@ -51,15 +53,14 @@ pub fn bridged(wasm: &[u8]) -> Option<Vec<u8>> {
     Some(module.finish())
 }
 
-/// What a module says of its functions.
 #[derive(Default)]
 struct ModuleNotes<'a> {
     types: Vec<FuncType>,
-    /// The type of each, imported ones first.
+    /// The type index of each function, imports first.
     functions: Vec<u32>,
     imported: u32,
     exports: HashMap<&'a str, u32>,
-    /// Those that trap, and which one was meant.
+    /// Each stub's index and the name of its intended target.
     traps: Vec<(u32, &'a str)>,
 }
 
@@ -121,8 +122,8 @@ impl<'a> ModuleNotes<'a> {
         self.types.get(*self.functions.get(function as usize)? as usize)
     }
 
-    /// A function of one's type that calls another. `None` where a workstation would not find what was
-    /// meant either: an integer in place of a number with a fraction.
+    /// Builds a function with the type of `from` that calls `to`. Returns `None` if native code
+    /// would not work either, as with an integer in place of a float.
     fn bridge(&self, from: u32, to: u32) -> Option<Function> {
         let (given, taken) = (self.type_of(from)?, self.type_of(to)?);
         let mut body = Function::new([]);
@@ -160,7 +161,7 @@ fn convert(body: &mut Function, from: ValType, to: ValType) -> Option<()> {
     Some(())
 }
 
-/// What nobody gave.
+/// Supplies zero for a missing argument or result.
 fn zero(body: &mut Function, of: ValType) -> Option<()> {
     match of {
         ValType::I32 => body.instruction(&Instruction::I32Const(0)),

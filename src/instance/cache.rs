@@ -1,5 +1,5 @@
-//! Modules in memory, the least recently used dropped first when they outgrow their bytes.
-//! Instances that run keep theirs.
+//! An in-memory LRU cache of compiled modules, bounded by size. A running instance keeps its module
+//! alive after eviction.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,13 +10,13 @@ use parking_lot::RwLock;
 use super::module::ReadyModule;
 use crate::id::BlobHash;
 
-/// A thing with a size that remembers when it was used.
+/// A cache entry, which tracks its own size and last use.
 pub trait CacheValue {
-    /// Bytes it takes.
+    /// The size in bytes.
     fn size(&self) -> usize;
-    /// Notes a use; larger is later.
+    /// Records a use at logical time `clock`.
     fn touch(&self, clock: u64);
-    /// When it was used last.
+    /// The logical time of the last use.
     fn used(&self) -> u64;
 }
 
@@ -32,7 +32,6 @@ impl CacheValue for ReadyModule {
     }
 }
 
-/// The cache.
 pub struct SizedCache<T> {
     entries: RwLock<HashMap<BlobHash, Arc<T>>>,
     clock: AtomicU64,
@@ -40,12 +39,12 @@ pub struct SizedCache<T> {
 }
 
 impl<T: CacheValue> SizedCache<T> {
-    /// A cache of this many bytes; one entry may always be in it.
+    /// Creates a cache of `limit` bytes. A single entry is kept even if it is larger.
     pub fn new(limit: usize) -> Self {
         Self { entries: RwLock::default(), clock: AtomicU64::new(0), limit }
     }
 
-    /// An entry, which is then the most recently used.
+    /// Returns an entry and marks it as the most recently used.
     pub fn get(&self, key: &BlobHash) -> Option<Arc<T>> {
         let entries = self.entries.read();
         let found = entries.get(key)?;
@@ -53,12 +52,13 @@ impl<T: CacheValue> SizedCache<T> {
         Some(found.clone())
     }
 
-    /// Whether it is here; this is no use.
+    /// Does not count as a use.
     pub fn has(&self, key: &BlobHash) -> bool {
         self.entries.read().contains_key(key)
     }
 
-    /// Adds an entry and drops those used least recently until all fit. Gives the bytes kept.
+    /// Inserts an entry and evicts the least recently used ones until the rest fit. Returns the
+    /// total size.
     pub fn put(&self, key: BlobHash, entry: Arc<T>) -> usize {
         entry.touch(self.now());
         let mut entries = self.entries.write();

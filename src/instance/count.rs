@@ -1,4 +1,4 @@
-//! How many instances live, and the ticker that lives only while some do.
+//! Counts live instances, and runs the epoch ticker while there are any.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -14,24 +14,26 @@ use super::metrics::INSTANCES;
 use crate::quota::MappingQuota;
 use crate::telemetry::allocator;
 
-/// Time between two epochs: how long a guest runs before others have their turn.
+/// The interval between epoch increments, which is a guest's time slice.
 pub const TICK: Duration = Duration::from_millis(1);
-/// Ticks without an instance before the ticker sleeps; waking it costs a call some microseconds.
+/// Ticks without an instance before the ticker parks. Unparking it costs a call a few microseconds.
 const LINGER: u32 = 100;
 
-/// Instances for whose mappings room is made at once. Some more than live may have been used.
+/// Mappings are reserved for this many instances at a time. The pool may have used a few more slots
+/// than there are live instances.
 const STEP: usize = 128;
 
 /// Counts live instances against the capacity.
 pub struct InstanceCount {
     live: AtomicUsize,
-    /// Moved with `live`, never set: two that end at once would each set it to what it was before
-    /// the other.
+    /// Adjusted by increments: if it were set, two instances that complete concurrently could each
+    /// publish a stale count.
     shown: Gauge,
     capacity: usize,
-    /// So many have lived at once, in steps of [`STEP`]: what they were mapped to stays mapped.
+    /// The peak number of live instances, rounded up to [`RESERVATION_STEP`]. The mappings of their
+    /// pool slots are never released.
     lived: AtomicUsize,
-    /// The mappings that the kernel allows, of which windows of values take some too.
+    /// The kernel's limit on mappings, which instances share with the windows of values.
     maps: usize,
     windows: Arc<MappingQuota>,
     parked: AtomicBool,
@@ -40,7 +42,6 @@ pub struct InstanceCount {
 }
 
 impl InstanceCount {
-    /// No instance lives yet.
     pub fn new(capacity: usize, maps: usize) -> Arc<Self> {
         Arc::new(Self {
             live: AtomicUsize::new(0),
@@ -55,22 +56,21 @@ impl InstanceCount {
         })
     }
 
-    /// Instances alive.
     pub fn live(&self) -> usize {
         self.live.load(Ordering::Relaxed)
     }
 
-    /// Most instances alive at once.
     pub fn capacity(&self) -> usize {
         self.capacity
     }
 
-    /// Places for windows of values in the memories of instances.
+    /// The quota of mappings for windows of values in guest memory.
     pub fn windows(&self) -> &Arc<MappingQuota> {
         &self.windows
     }
 
-    /// Leaves windows what so many instances do not need; `false` if they have more.
+    /// Shrinks the window quota to leave mappings for `live` instances. Returns `false` if windows
+    /// already use too many.
     fn make_room(&self, live: usize) -> bool {
         let live = live.next_multiple_of(STEP);
         let fits = self.windows.shrink(engine::windows(live, self.maps));
@@ -80,7 +80,7 @@ impl InstanceCount {
         fits
     }
 
-    /// Takes a place; `false` when all are taken.
+    /// Counts a new instance. Returns `false` if the node is at capacity.
     pub fn enter(&self) -> bool {
         let live = self.live.fetch_add(1, Ordering::SeqCst) + 1;
         if live > self.capacity
@@ -99,22 +99,22 @@ impl InstanceCount {
         true
     }
 
-    /// Gives a place back.
     pub fn leave(&self) {
-        self.live.fetch_sub(1, Ordering::SeqCst);
+        let previous = self.live.fetch_sub(1, Ordering::SeqCst);
+        debug_assert!(previous > 0, "released an instance that was not counted");
         self.shown.decrement(1.0);
     }
 }
 
-/// The thread that moves the epoch on every [`TICK`]. Once this is dropped it ends with the last
-/// instance: a guest that computes would never notice its end without it.
+/// The thread that increments the epoch every [`TICK`]. After this is dropped, the thread runs
+/// until the last instance is gone, because a CPU-bound guest would otherwise never notice its
+/// termination.
 pub struct EpochTicker {
     count: Arc<InstanceCount>,
     thread: Thread,
 }
 
 impl EpochTicker {
-    /// Starts it.
     pub fn start(engines: Vec<Engine>, count: Arc<InstanceCount>) -> std::io::Result<Self> {
         let counted = count.clone();
         let handle = std::thread::Builder::new()
@@ -143,8 +143,8 @@ fn tick(engines: &[Engine], count: &InstanceCount) {
         if idle < LINGER {
             continue;
         }
-        // `enter` first counts, then looks at `parked`; here it is the other way round, so that
-        // one of the two sees the other.
+        // `try_acquire` updates the count and then reads `parked`. This side does the reverse, so
+        // at least one of the two sees the other's write.
         count.parked.store(true, Ordering::SeqCst);
         while count.parked.load(Ordering::SeqCst)
             && count.live.load(Ordering::SeqCst) == 0
@@ -198,7 +198,7 @@ mod tests {
     fn wait_until(what: &str, reached: impl Fn() -> bool) {
         let start = std::time::Instant::now();
         while !reached() {
-            assert!(start.elapsed() < Duration::from_secs(10), "waited in vain: {what}");
+            assert!(start.elapsed() < Duration::from_secs(10), "timed out waiting until {what}");
             std::thread::sleep(TICK);
         }
     }

@@ -1,4 +1,4 @@
-//! The promise that every job gets exactly one outcome, whatever happens to it.
+//! Guarantees that every task gets exactly one outcome, even if it is dropped or panics.
 
 use std::sync::Arc;
 
@@ -10,31 +10,29 @@ use crate::clock::now_us;
 use crate::errno::{CallError, Errno};
 use crate::wire::calls::CallTimes;
 
-/// A job on its way, and the promise.
+/// An admitted task and the guard that delivers its outcome.
 pub struct JobTask {
-    /// What to run. Its `done` has moved into the delivery.
+    /// Its `done` callback has been moved into `delivery`.
     pub job: FunctionJob,
-    /// Where the outcome goes.
     pub delivery: OutcomeDelivery,
 }
 
 impl JobTask {
-    /// Takes a job whose place in `count` was taken.
+    /// The caller must already have counted the instance in `count`.
     pub fn new(mut job: FunctionJob, count: Arc<InstanceCount>) -> Self {
         let done = std::mem::replace(&mut job.done, Box::new(drop));
         Self { job, delivery: OutcomeDelivery { done: Some(done), count: Some(count) } }
     }
 }
 
-/// Delivers one outcome: the one it is given, or `FAASM_EFAILED` when it is dropped without.
-/// Gives the instance's place back just before.
+/// Delivers exactly one outcome, which is `FAASM_EFAILED` if this is dropped first. The instance
+/// count is decremented just before the delivery.
 pub struct OutcomeDelivery {
     done: Option<Box<dyn FnOnce(JobOutcome) + Send>>,
     count: Option<Arc<InstanceCount>>,
 }
 
 impl OutcomeDelivery {
-    /// Delivers.
     pub fn deliver(mut self, outcome: JobOutcome) {
         self.send(outcome);
     }
@@ -52,7 +50,7 @@ impl OutcomeDelivery {
 impl Drop for OutcomeDelivery {
     fn drop(&mut self) {
         if self.done.is_some() {
-            let detail = "the runtime failed while it ran this call; the node's log says more";
+            let detail = "internal error while running the call; see the node's log";
             self.send(failure(CallError::new(Errno::Failed, detail)));
         }
     }

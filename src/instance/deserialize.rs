@@ -6,41 +6,38 @@ use wasmtime::{Engine, Module};
 
 use crate::id::BlobHash;
 
-/// An artifact that may be loaded: its bytes hash to what was expected of it.
+/// An artifact that is safe to load because its hash has been verified.
 pub struct TrustedArtifact(Bytes);
 
 impl TrustedArtifact {
-    /// Takes the bytes if they are those that `expected` names. `expected` must come from a
-    /// compilation of this process, or from the hashes recorded through Raft; never from whoever
-    /// sent the bytes.
+    /// Accepts `bytes` if they hash to `expected`. `expected` must come from a compilation in this
+    /// process or from the hashes recorded through Raft, never from the sender of the bytes.
     pub fn check(bytes: Bytes, expected: BlobHash) -> Option<Self> {
         (BlobHash::of(&bytes) == expected).then_some(Self(bytes))
     }
 
-    /// That of a module that this process compiled: its code, then a byte that says whether it may run in the warm pool.
+    /// Serializes a module that this process compiled. A trailing byte records whether it may run
+    /// in the warm pool.
     pub fn of(module: &Module, stays_clean: bool) -> wasmtime::Result<Self> {
         let mut code = module.serialize()?;
         code.push(stays_clean.into());
         Ok(Self(code.into()))
     }
 
-    /// Its bytes.
     pub fn bytes(&self) -> &Bytes {
         &self.0
     }
 
-    /// Whether the program may run in the warm pool.
     pub fn stays_clean(&self) -> bool {
         self.0.last() == Some(&1)
     }
 
-    /// Loads the module.
     pub fn load(&self, engine: &Engine) -> wasmtime::Result<Module> {
         let code = self.0.split_last().map_or(&[][..], |(_, code)| code);
-        // SAFETY: `deserialize` demands bytes that `serialize` made, which `of` has done. They hash (BLAKE3) to the
-        // artifact of a member that compiled the module itself, and a member of the cluster is
-        // trusted with its native code: see `check`. An artifact of another version or CPU is
-        // refused by wasmtime's own header. Test: `a_swapped_artifact_is_not_loaded`.
+        // SAFETY: `deserialize` requires bytes produced by `serialize`, which `from_module` calls.
+        // Their BLAKE3 hash matches the artifact of a member that compiled the module itself, and
+        // cluster members are trusted with native code: see `verify`. wasmtime's own header check
+        // rejects an artifact for another version or CPU. Test: `a_swapped_artifact_is_not_loaded`.
         unsafe { Module::deserialize(engine, code) }
     }
 }

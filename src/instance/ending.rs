@@ -1,4 +1,4 @@
-//! From how the guest stopped to the result of its call. Pure.
+//! Converts the way in which a guest terminated into the result of its call. Pure.
 
 use wasmtime::{Trap, UnknownImportError, WasmBacktrace};
 
@@ -6,35 +6,36 @@ use super::memory::budget::MemoryRefusal;
 use crate::errno::{CallError, Errno};
 use crate::wire::function::FunctionLimits;
 
-/// Callers named in the text of a trap.
+/// The number of stack frames included in a trap's message.
 const FRAMES: usize = 5;
 
-/// What a host function stops its guest with.
+/// The error with which a host function terminates its guest.
 #[derive(Debug, thiserror::Error)]
 pub enum GuestStop {
-    /// The guest asked to exit with this code.
-    #[error("exit with {0}")]
+    /// The guest called `exit` with this code.
+    #[error("exited with code {0}")]
     Exit(i32),
-    /// The call is over with this error.
+    /// The call fails with this error.
     #[error("{0}")]
     Fail(#[from] CallError),
 }
 
-/// What a thread ends with that leaves its call to go on.
+/// Terminates one thread while the rest of its call continues.
 #[derive(Debug, thiserror::Error)]
-#[error("the thread ended")]
+#[error("the thread exited")]
 pub struct ThreadExit;
 
-/// The result of a call that ended with this code: its own within 0 to 255.
+/// Converts an exit code into a call's result. Codes outside 0 to 255 are errors.
 pub fn exit(code: i32) -> Result<u8, CallError> {
     u8::try_from(code).map_err(|_| {
-        let detail = format!("the function ended with {code}; a result is within 0 to 255");
+        let detail =
+            format!("the function exited with code {code}, which is outside the range 0 to 255");
         CallError::new(Errno::Failed, detail)
     })
 }
 
-/// The result of a call whose guest stopped with an error. `refused` says whether it was refused
-/// memory before.
+/// The result of a call whose guest stopped with `error`. `denial` is its last denied request for
+/// memory, if any.
 pub fn stopped(error: &wasmtime::Error, refused: Option<MemoryRefusal>) -> Result<u8, CallError> {
     if let Some(stop) = error.downcast_ref::<GuestStop>() {
         return match stop {
@@ -46,35 +47,35 @@ pub fn stopped(error: &wasmtime::Error, refused: Option<MemoryRefusal>) -> Resul
         return Err(unknown_import(unknown.module(), unknown.name()));
     }
     if let Some(full) = error.downcast_ref::<wasmtime::PoolConcurrencyLimitError>() {
-        return Err(CallError::new(Errno::Full, format!("this node is full: {full}")));
+        return Err(CallError::new(Errno::Full, format!("this node is at capacity: {full}")));
     }
     if let Some(Trap::StackOverflow) = error.downcast_ref::<Trap>() {
         return Err(stack_overflow(error));
     }
-    // A guest that was refused memory mostly ends by a trap of its own, as abort() does; an
-    // instance whose first memory is refused does not even begin.
+    // A guest that is denied memory usually traps by itself, as in abort(), and an instance that is
+    // denied its initial memory never starts. Report the denial in both cases.
     if let Some(refused) = refused {
         return Err(refused.error());
     }
     Err(CallError::new(Errno::Failed, describe(error)))
 }
 
-/// The error of a call that used an import which nobody offers.
+/// The error for a call that uses an import that the host does not provide.
 pub fn unknown_import(module: &str, name: &str) -> CallError {
-    let detail = format!("the import `{module}::{name}` is not offered here");
+    let detail = format!("the host does not provide the import `{module}::{name}`");
     CallError::new(Errno::NoSys, detail)
 }
 
-/// The error of a call whose C stack, in its own memory, overflowed.
+/// The error for an overflow of the C stack, which is in guest memory.
 pub fn c_stack_overflow() -> CallError {
-    let text = "the function's C stack overflowed; is it a recursion without end? A larger one is \
-                set when linking: -Wl,-z,stack-size=BYTES";
+    let text = "the function's C stack overflowed; check for infinite recursion, or link with a \
+                larger stack: -Wl,-z,stack-size=BYTES";
     CallError::new(Errno::Limit, text)
 }
 
 fn stack_overflow(error: &wasmtime::Error) -> CallError {
     let text = format!(
-        "the function's stack of {} bytes overflowed{}; is it a recursion without end?",
+        "the function's stack of {} bytes overflowed{}; check for infinite recursion",
         FunctionLimits::MAX_STACK,
         place(error)
     );
@@ -88,7 +89,7 @@ fn describe(error: &wasmtime::Error) -> String {
     }
 }
 
-/// Where it happened, as far as the module has names.
+/// Formats the innermost frames, with function names where the module has them.
 fn place(error: &wasmtime::Error) -> String {
     let Some(trace) = error.downcast_ref::<WasmBacktrace>() else {
         return String::new();

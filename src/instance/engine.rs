@@ -1,4 +1,5 @@
-//! The engine: pooled instances, copy-on-write images, fibers, epochs.
+//! Configures the wasmtime engines: instance pools, copy-on-write images, fibers and epoch
+//! interruption.
 
 use std::hash::{Hash, Hasher};
 
@@ -9,45 +10,49 @@ use wasmtime::{
 use super::libraries::MAX_ALL;
 use crate::wire::function::FunctionLimits;
 
-/// Stack left to host calls on a fiber beyond the guest's own, in bytes. A debug build that prints
-/// a panic needs most of it; it is address space until it is touched.
+/// Bytes of fiber stack reserved for host calls, in addition to the guest's stack. A debug build
+/// needs most of it to print a panic. Untouched pages cost only address space.
 const STACK_MARGIN: usize = 256 << 10;
-/// A page of a machine that can have a warm pool, in bytes.
+/// The host page size that the warm pool requires, in bytes.
 pub const SMALL_PAGE: usize = 4096;
-/// Pages of memory that a free slot of it keeps at most: what a small function touches.
+/// The most pages that a free slot of the warm pool keeps resident: about what a small function
+/// touches.
 pub const KEPT_PAGES: usize = 32;
-/// Slots of the warm pool; further instances are in the cold one. Their kept pages are 128 MiB at most.
+/// The size of the warm pool, whose resident pages total at most 128 MiB. Further instances use the
+/// cold pool.
 pub const WARM_SLOTS: usize = 1_024;
-/// What a free slot keeps of its table, in bytes.
+/// Bytes of its table that a free slot of the cold pool keeps resident.
 const KEEP_TABLE: usize = 16 << 10;
-/// Largest function table, in elements. A large C++ program has some 20,000.
+/// The maximum size of a function table. A large C++ program has about 20,000 elements.
 pub const TABLE_ELEMENTS: usize = 1 << 16;
-/// The same in a warm pool: one page, which is cleared by writing. In a longer table wasmtime would look for pages
-/// to clear, and pass over those that the kernel swaps out or moves.
+/// The maximum table size in the warm pool: one page, which is cleared by overwriting it. For a
+/// larger table, wasmtime would scan for dirty pages and miss those that the kernel is swapping out
+/// or migrating.
 pub const WARM_TABLE: usize = SMALL_PAGE / size_of::<usize>();
-/// Stacks beyond one an instance: a host call that calls back into its guest (for `malloc`) needs
-/// another one for some microseconds.
+/// Stacks in addition to one per instance. A host call that calls back into its guest (for
+/// `malloc`) needs a second stack for a few microseconds.
 const SPARE_STACKS: u32 = 256;
-/// Libraries are counted until shortly before they are gone.
+/// Extra instances for libraries, which leave their budget shortly before they are dropped.
 const SPARE_LIBRARIES: u32 = 1_024;
-/// Instances alive at once that may throw exceptions, at most: each needs a heap for them.
+/// The maximum number of live instances that can throw exceptions, each of which needs a GC heap.
 const MAX_THROWING: u32 = 512;
 /// Mappings an instance can need: two for its stack and the guard page, four for its memory (below
 /// the image, the image, above it, the rest of the slot).
 const MAPS_PER_INSTANCE: usize = 6;
-/// Mappings left to the rest of the process: code, heaps, threads, and regions mapped by guests.
+/// Mappings reserved for the rest of the process: code, heaps, threads and regions mapped by
+/// guests.
 const MAPS_SPARE: usize = 4_000;
-/// What Linux allows where `vm.max_map_count` cannot be read.
+/// The Linux default, which is assumed if `vm.max_map_count` cannot be read.
 const MAPS_DEFAULT: usize = 65_530;
 
-/// How many instances fit: as many as wanted, or as `vm.max_map_count` allows; at least one.
+/// Limits the configured number of instances to what `vm.max_map_count` allows, but not below one.
 pub fn capacity(wanted: usize, max_map_count: usize) -> usize {
     wanted.min(max_map_count.saturating_sub(MAPS_SPARE) / MAPS_PER_INSTANCE).max(1)
 }
 
-/// How many windows of values may be mapped beside so many instances. Each takes two mappings, since
-/// it cuts the memory that it is in; half of what is spare is left to the rest. They never take so much
-/// that thousands of instances could not begin.
+/// The number of value windows that may be mapped alongside `instances`. Each window takes two
+/// mappings, because it splits the memory that contains it. Half of the spare mappings stay
+/// reserved, and the cap ensures that thousands of instances can always start.
 pub fn windows(instances: usize, max_map_count: usize) -> usize {
     let left = max_map_count.saturating_sub(instances * MAPS_PER_INSTANCE + MAPS_SPARE / 2) / 2;
     left.min(max_map_count / MAPS_PER_INSTANCE)
@@ -61,16 +66,16 @@ pub fn max_map_count() -> usize {
         .unwrap_or(MAPS_DEFAULT)
 }
 
-/// What the free slots of an engine's pool keep.
+/// Determines what the free slots of an engine's pool keep resident.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PoolKind {
-    /// The pages that a small function touches, cleaned by `cleaning`; for programs that `warmth` lets in.
+    /// Slots keep the pages that a small function touches, which `cleaning` resets. For programs
+    /// that `pool_selection` admits.
     Warm,
-    /// Nothing: all pages go back to the kernel. For all other programs, and libraries.
+    /// Slots return all pages to the kernel. For all other programs, and for libraries.
     Cold,
 }
 
-/// Whether this machine can have a warm pool.
 pub fn has_warm() -> bool {
     PoolingAllocationConfig::is_pagemap_scan_available() && rustix::param::page_size() == SMALL_PAGE
 }
@@ -79,25 +84,25 @@ pub fn has_warm() -> bool {
 pub fn build(kind: PoolKind, instances: usize) -> wasmtime::Result<Engine> {
     let count = u32::try_from(instances).unwrap_or(u32::MAX);
     let throwing = match kind {
-        // Nobody could clean such a heap.
+        // The host cannot clean a GC heap.
         PoolKind::Warm => 0,
         PoolKind::Cold => count.min(MAX_THROWING),
     };
     let mut pool = PoolingAllocationConfig::new();
     pool.total_core_instances(count.saturating_add(MAX_ALL + SPARE_LIBRARIES))
-        // Such a heap takes the place of a memory.
+        // Each GC heap occupies a memory slot.
         .total_memories(count.saturating_add(throwing))
         .total_gc_heaps(throwing)
         .total_tables(count)
         .total_stacks(count.saturating_add(SPARE_STACKS))
         .max_memory_size(usize::try_from(FunctionLimits::MAX_MEMORY).unwrap_or(usize::MAX))
         .table_elements(TABLE_ELEMENTS);
-    // Tables are cleared by writing.
+    // Tables are cleared by overwriting them.
     match kind {
         PoolKind::Warm => pool
             .table_elements(WARM_TABLE)
             .table_keep_resident(SMALL_PAGE)
-            // One page more than are left: it must not find that there are too many.
+            // One page more than `cleaning` leaves, so that wasmtime never finds too many.
             .linear_memory_keep_resident((KEPT_PAGES + 1) * SMALL_PAGE)
             .pagemap_scan(Enabled::Yes),
         PoolKind::Cold => pool.table_keep_resident(KEEP_TABLE),
@@ -106,18 +111,18 @@ pub fn build(kind: PoolKind, instances: usize) -> wasmtime::Result<Engine> {
     Engine::new(config().allocation_strategy(InstanceAllocationStrategy::Pooling(pool)))
 }
 
-/// Builds the engine of modules with threads. It has no pool: a shared memory cannot be in one, and threads are to
-/// take nothing that instances need.
+/// Builds the engine for modules with threads. It has no pool, because a shared memory cannot be
+/// pooled and threads must not use up the slots of instances.
 pub fn build_for_threads() -> wasmtime::Result<Engine> {
     Engine::new(config().shared_memory(true))
 }
 
-/// What all engines have in common, so that they take the same code.
+/// The configuration that all engines share, so that they accept the same artifacts.
 fn config() -> Config {
     let stack = usize::try_from(FunctionLimits::MAX_STACK).unwrap_or(usize::MAX);
     let mut config = Config::new();
     config
-        // The engine has one value for all: a function's smaller `stack` limit is not enforced.
+        // This applies to the whole engine, so a function's smaller `stack` limit is not enforced.
         .max_wasm_stack(stack)
         .async_stack_size(stack + STACK_MARGIN)
         .epoch_interruption(true)
@@ -125,8 +130,8 @@ fn config() -> Config {
         .memory_reservation(FunctionLimits::MAX_MEMORY)
         .memory_may_move(false)
         .cranelift_opt_level(OptLevel::Speed)
-        // Atomic instructions on a memory of its own are sound, and guests need them for regions
-        // that others map too.
+        // Atomic instructions are sound on an unshared memory, and guests need them for regions
+        // that other instances also map.
         .wasm_threads(true)
         .wasm_exceptions(true)
         .wasm_simd(true)
@@ -134,10 +139,12 @@ fn config() -> Config {
     config
 }
 
-/// How modules are changed before they are compiled. Raised with that, it keeps code of older nodes from being used.
+/// The version of the transformations applied before compilation. Increment it when they change, so
+/// that artifacts from older nodes are not reused.
 const CHANGES: u32 = 4;
 
-/// Names the code that this engine makes and takes: equal on nodes of the same build and CPU.
+/// Identifies the artifacts that this engine produces and accepts. It is equal on nodes with the
+/// same build and CPU.
 pub fn fingerprint(engine: &Engine) -> u64 {
     let mut hasher = xxhash_rust::xxh3::Xxh3::new();
     engine.precompile_compatibility_hash().hash(&mut hasher);
@@ -174,7 +181,7 @@ mod tests {
         assert_eq!(of(PoolKind::Cold, 1), fingerprint(&build_for_threads().unwrap()));
     }
 
-    /// Only what is given back to the kernel is sure to be gone, or what was written over.
+    /// Data is certain to be gone only if its page was returned to the kernel or overwritten.
     #[test]
     fn nothing_stays_in_a_free_slot_of_the_cold_pool() {
         let engine = build(PoolKind::Cold, 1).unwrap();
@@ -212,7 +219,7 @@ mod tests {
         }
     }
 
-    /// What is in such a heap would be in a slot that `cleaning` does not reach.
+    /// A GC heap would occupy a slot that `cleaning` cannot reach.
     #[test]
     fn the_warm_pool_has_no_room_for_heaps_of_the_host() {
         let engine = build(PoolKind::Warm, 1).unwrap();

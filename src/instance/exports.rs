@@ -1,28 +1,27 @@
-//! The names under which the host looks for exports of a program. Other functions and globals are
-//! [taken out](super::pruning).
+//! The exports that the host looks up in a program. All other function and global exports are
+//! [pruned](super::pruning).
 
-/// Where a command begins.
+/// The entry point of a WASI command.
 pub const START: &str = "_start";
-/// The constructors of a reactor, and of a command.
+/// The constructors of a WASI reactor and of a command, respectively.
 pub const INITIALIZE: &str = "_initialize";
 pub const CONSTRUCTORS: &str = "__wasm_call_ctors";
-/// What a function prepares once, and the sign that its constructors run that.
+/// A function's one-time initializer, and the marker that its constructors already call it.
 pub const ZYGOTE: &str = "_faasm_zygote";
 pub const RUNS_ZYGOTE: &str = "_faasm_runs_zygote";
-/// `main`, with arguments or without.
+/// `main` with and without arguments.
 pub const MAIN: &str = "main";
 pub const MAIN_VOID: &str = "__main_void";
-/// Where threads begin.
+/// The entry point of new threads.
 pub const THREAD_START: &str = "wasi_thread_start";
-/// The sign that its libc begins in the working directory.
+/// Marks a program whose libc starts in the working directory.
 pub const BEGINS_IN_PWD: &str = "_faasm_begins_in_pwd";
-/// Of its libc.
+/// Symbols of the program's libc.
 pub const FLUSH: &str = "fflush";
 pub const MALLOC: &str = "malloc";
 pub const FREE: &str = "free";
 pub const STACK_POINTER: &str = "__stack_pointer";
 
-/// All of these.
 pub const ALL: [&str; 13] = [
     START,
     INITIALIZE,

@@ -1,5 +1,6 @@
-//! The clocks that functions read. Along a tree of calls, on whatever nodes, they never go back and never stand
-//! still: each call and each result carries a reading, and who gets it shows no earlier time.
+//! The clocks that functions read. Within a call tree they never go backwards or stall, even across
+//! nodes. As in a hybrid logical clock, every call and result carries a timestamp, and the receiver
+//! never reports an earlier time.
 
 use std::sync::Arc;
 use std::sync::LazyLock;
@@ -8,41 +9,43 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::clock;
 
-/// A clock that is ahead of time runs slower by one part in so many, until time has come up with it.
+/// A clock that was advanced runs slower by one part in this many until the real time catches up.
 const SLOWER: u64 = 100;
-/// No reading of another node puts a clock ahead by more, in nanoseconds: one that is wrong by hours is alone with it.
+/// Timestamps that are further ahead than this are ignored, so that a node whose clock is badly
+/// wrong does not affect others.
 const MOST_AHEAD: u64 = 60_000_000_000;
-/// Users' clocks begin with this, since those of machines differ.
+/// The initial value of a user's monotonic clock, which allows for skew between machines.
 const BEGINNING: Duration = Duration::from_secs(60);
-/// Some moment in this process, and how long that was after 1970.
+/// A reference instant in this process, and its Unix time.
 static START: LazyLock<(Instant, Duration)> = LazyLock::new(|| {
     (Instant::now(), SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
 });
 
-/// The clock of a node, for its functions. It counts nanoseconds since 1970.
+/// A node's clock for its functions, in nanoseconds since the Unix epoch.
 #[derive(Debug, Default)]
 pub struct GuestClock {
-    /// The slower clock: what it shows is this, and time less one part in [`SLOWER`].
+    /// The offset of the slowed clock, which reads this plus the time reduced by one part in
+    /// [`SLEW_DIVISOR`].
     slow: AtomicU64,
 }
 
 impl GuestClock {
-    /// What goes with a message, for [`Self::hear`] of its receiver.
+    /// The timestamp to send with a message, for the receiver's [`Self::observe`].
     pub fn told(&self) -> u64 {
         self.at(steady())
     }
 
-    /// A message with this reading came.
+    /// Advances the clock to the timestamp of a received message.
     pub fn hear(&self, told: u64) {
         self.hear_at(told, steady());
     }
 
-    /// Since 1970, without the jumps of the machine's clock.
+    /// Unix time that is unaffected by steps of the system clock.
     fn monotonic(&self) -> u64 {
         self.at(steady())
     }
 
-    /// Since 1970, by the machine's clock.
+    /// Unix time according to the system clock.
     fn real(&self) -> u64 {
         let steady = steady();
         clock::now_ns().saturating_add(self.at(steady) - steady)
@@ -59,33 +62,34 @@ impl GuestClock {
     }
 }
 
-/// Time since 1970 when the process began, and since then.
+/// The Unix time at the reference instant, plus the monotonic time since then.
 fn steady() -> u64 {
     let since = START.1 + START.0.elapsed();
     u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// The clocks as a user's functions have them.
+/// The clocks as one user's functions see them.
 #[derive(Debug, Clone, Default)]
 pub struct UserClock {
     node: Arc<GuestClock>,
-    /// When the monotonic one began, after 1970.
+    /// The Unix time at which the monotonic clock reads zero.
     since: Duration,
 }
 
 impl UserClock {
-    /// Of a user who was made so many milliseconds after 1970. No machine's start can be read from it.
+    /// `created_ms` is the Unix time at which the user was created. Counting from it avoids
+    /// revealing a machine's uptime.
     pub fn new(node: Arc<GuestClock>, created_ms: u64) -> Self {
         Self { node, since: Duration::from_millis(created_ms).saturating_sub(BEGINNING) }
     }
 
-    /// Nanoseconds since the user's beginning.
+    /// Nanoseconds since shortly before the user was created.
     pub fn monotonic(&self) -> u64 {
         let since = u64::try_from(self.since.as_nanos()).unwrap_or(u64::MAX);
         self.node.monotonic().saturating_sub(since)
     }
 
-    /// Nanoseconds since 1970.
+    /// Nanoseconds since the Unix epoch.
     pub fn real(&self) -> u64 {
         self.node.real()
     }
@@ -108,11 +112,11 @@ mod tests {
             let shown = clock.at(now);
             assert!(
                 shown > last && shown >= HOUR + 5_000_000,
-                "it goes back or stands still at {step}"
+                "the clock went backwards or stalled at step {step}"
             );
             last = shown;
         }
-        // After 100 times as long it is right again.
+        // The clock has caught up after 100 times the offset.
         assert_eq!(clock.at(HOUR + 600_000_000), HOUR + 600_000_000);
     }
 

@@ -1,5 +1,5 @@
-//! What it takes to run one call, and what comes of it: the seam between the function component
-//! and whoever wants a call run. It knows nothing of clusters: chaining goes through [`CallHost`].
+//! The interface between this component and its callers: the inputs needed to run one call, and its
+//! outcome. It knows nothing about the cluster; chaining goes through [`CallHost`].
 
 use std::any::Any;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
@@ -21,55 +21,51 @@ use crate::state::access::StateSpace;
 use crate::wire::calls::{CallEntry, CallTimes};
 use crate::wire::function::FunctionEntry;
 
-/// What a call runs. Made once on a node, and shared by all that have to do with the call.
+/// What a call runs. It is created once per node and shared by everything that handles the call.
 #[derive(Debug, Clone)]
 pub struct CallDescription {
-    /// The call.
     pub call: CallId,
-    /// Its function.
     pub key: FunctionKey,
-    /// That function's registry entry: module hash and limits.
+    /// The function's registry entry: module hash and limits.
     pub entry: Arc<FunctionEntry>,
-    /// Where in the module it begins.
+    /// The entry point in the module.
     pub start: CallEntry,
     /// Arguments of `main`, after the function's name.
     pub args: Vec<String>,
-    /// The input.
     pub input: Bytes,
 }
 
-/// One call to run, with what it may use.
+/// A call to run, and the services that it may use.
 pub struct FunctionJob {
-    /// The call.
     pub call: Arc<CallDescription>,
-    /// Cancel and deadline; shared with whoever may end the call.
+    /// Shared with everything that may terminate the call.
     pub control: Arc<CallControl>,
-    /// Chaining and slot accounting.
+    /// Chaining and run permit accounting.
     pub host: Arc<dyn CallHost>,
-    /// Its view of the state; without it state is not offered.
+    /// Without it, the state API is unavailable.
     pub state: Option<Arc<dyn StateSpace>>,
-    /// The files of its user and of its job; without them it has some in memory.
+    /// The file trees of the user and the job. Without them, the call's files are in memory.
     pub files: Option<Arc<dyn FileTrees>>,
-    /// The files that it shares with the other ranks of its job.
+    /// The files shared with the other ranks of the job.
     pub job_tree: Option<Arc<TreeMount>>,
-    /// Its rank in an MPI job, if it is one.
+    /// Set if the call is a rank of an MPI job.
     pub rank: Option<Box<dyn Any + Send + Sync>>,
-    /// Entered whenever the call is polled; carries the call's id into what is logged meanwhile.
+    /// Entered on every poll, so that log lines include the call's id.
     pub span: tracing::Span,
-    /// Takes the outcome; called exactly once, on any thread, and must not wait.
+    /// Receives the outcome. It is called exactly once, on any thread, and must not block.
     pub done: Box<dyn FnOnce(JobOutcome) + Send>,
 }
 
-/// How a call ended here.
+/// The outcome of running a call on this node.
 #[derive(Debug, Clone)]
 pub struct JobOutcome {
-    /// The function's own result, or what stopped it.
+    /// The function's exit code, or the error that terminated it.
     pub result: Result<u8, CallError>,
-    /// The last output it wrote; empty when it wrote none.
+    /// The last output that the function wrote, or empty.
     pub output: Bytes,
-    /// Its stdout and stderr, in order.
+    /// Interleaved stdout and stderr.
     pub log: Bytes,
-    /// When it started and ended (`accepted_us` is left 0).
+    /// The start and end times; `accepted_us` is 0.
     pub times: CallTimes,
 }
 
@@ -78,55 +74,58 @@ pub struct JobOutcome {
 pub enum ChainTarget<'a> {
     /// A function of the same user.
     Name(&'a str),
-    /// A function of the same user, as an MPI job of so many ranks.
+    /// A function of the same user, as an MPI job with this many ranks.
     Ranks(&'a str, u32),
     /// A function table entry of the same module.
     Table(u32),
 }
 
-/// What a running instance asks of the node about calls. A child is named by a small handle,
-/// valid in the instance that made it. Dropping a returned future gives up the wait, no more.
+/// The node's services for a running call. A child call is identified by a small handle that is
+/// valid only in the instance that chained it. Dropping a returned future abandons the wait but
+/// does not cancel the child.
 pub trait CallHost: Send + Sync {
-    /// Chains a call; the handle is ≥ 0. Waits only when this node has no place for it.
+    /// Chains a call and returns its handle. Waits only if this node has no capacity for it.
     fn chain(&self, target: ChainTarget<'_>, input: Bytes)
     -> BoxFuture<'_, Result<u32, CallError>>;
-    /// Waits for a child: its own result, or how it failed. `None` waits until the tree's
-    /// deadline. The slot is given back while it waits.
+    /// Waits for a child's exit code or error. Without a timeout, it waits until the tree's
+    /// deadline. The run permit is released during the wait.
     fn wait(&self, child: u32, limit: Option<Duration>) -> BoxFuture<'_, Result<u8, Errno>>;
-    /// Waits for the first of several children; gives its handle. `FAASM_EINVAL` when empty.
+    /// Waits for the first of `children` to complete and returns its handle. Fails with
+    /// `FAASM_EINVAL` if the list is empty.
     fn wait_any(
         &self,
         children: Vec<u32>,
         limit: Option<Duration>,
     ) -> BoxFuture<'_, Result<u32, Errno>>;
-    /// The output of a child, waiting for its end. A child that failed gives its error.
+    /// Waits for a child and returns its output, or its error if it failed.
     fn output(&self, child: u32) -> BoxFuture<'_, Result<Bytes, Errno>>;
-    /// Cancels a child and all below it; fine if it has ended.
+    /// Cancels a child and its descendants. Succeeds if the child has already completed.
     fn cancel(&self, child: u32) -> Result<(), Errno>;
-    /// What went wrong with a child, as text; empty if nothing did (yet).
+    /// A child's error message, which is empty unless the child has failed.
     fn error_text(&self, child: u32) -> Result<String, Errno>;
-    /// Which call a handle names, if this is known.
+    /// The id of the call behind a handle, if it is known.
     fn child_id(&self, _child: u32) -> Option<CallId> {
         None
     }
-    /// Told when the call begins another wait than the above (a sleep); `resumed` follows.
+    /// The call blocks on something other than a child, such as a sleep. `on_resumed` follows.
     fn waiting(&self);
-    /// The wait is over.
+    /// The wait reported by `on_blocked` is over.
     fn resumed(&self);
-    /// Told when the call has threads: from then on only `waiting` says that it waits, since a wait for a child is
-    /// that of one thread.
+    /// The call uses threads. From now on only `on_blocked` means that the call is blocked, because
+    /// a wait for a child blocks just one thread.
     fn has_threads(&self) {}
-    /// Told once when the call ran 20 ms without waiting: it stops counting as a start.
+    /// Called once, when the call has run for 20 ms without blocking. It then no longer counts as
+    /// starting.
     fn long_running(&self);
-    /// Told when the call really begins to run.
+    /// The module is loaded and the call starts to execute.
     fn started(&self);
-    /// Told what the call writes to its log, as it does.
+    /// Receives log text as the call writes it.
     fn wrote(&self, _text: &[u8]) {}
-    /// Waits for what comes on the stdin of its job from this byte on; empty at the end.
+    /// Waits for the job's stdin from a byte offset onwards. Returns no bytes at end of file.
     fn typed(&self, _at: u64) -> BoxFuture<'_, Bytes> {
         Box::pin(std::future::ready(Bytes::new()))
     }
-    /// What the cluster says of where the calls of this user may connect to.
+    /// The cluster's network policy for this user.
     fn network(&self) -> NetworkPolicy {
         NetworkPolicy::default()
     }
@@ -134,53 +133,54 @@ pub trait CallHost: Send + Sync {
     fn clock(&self) -> UserClock {
         UserClock::default()
     }
-    /// Told by a rank of an MPI job how it goes.
+    /// Reports an MPI rank's progress.
     fn rank_news(&self, _news: RankNews) {}
 }
 
-/// Why a call is to end before its own end.
+/// Why a call is terminated before it completes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum EndReason {
-    /// Somebody cancelled it.
     Cancelled = 1,
-    /// Its deadline, or its tree's, passed.
+    /// The deadline of the call or of its tree expired.
     TimedOut = 2,
-    /// Its run-time limit passed.
+    /// The call exceeded its run-time limit.
     RunLimit = 3,
     /// The node of its parent or root was lost.
     ParentLost = 4,
-    /// This node stops.
+    /// This node is shutting down.
     Stopping = 5,
-    /// This node's session lapsed.
+    /// This node's session expired.
     SessionLapsed = 6,
-    /// The MPI job that it is a rank of was aborted.
+    /// The call is a rank of an MPI job that was aborted.
     JobAborted = 7,
 }
 
 impl EndReason {
-    /// The error that the call's record gets.
+    /// The error to store in the call's record.
     pub fn error(self) -> CallError {
         let (code, detail) = match self {
             Self::Cancelled => (Errno::Cancelled, "the call was cancelled"),
             Self::TimedOut => {
-                (Errno::TimedOut, "the call's deadline passed; give it more with --timeout")
+                (Errno::TimedOut, "the call's deadline passed; extend it with --timeout")
             }
             Self::RunLimit => (
                 Errno::Limit,
-                "the function's run-time limit passed; raise it at upload with --run-time",
+                "the function exceeded its run-time limit; raise it with --run-time when \
+                 uploading",
             ),
-            Self::ParentLost => (Errno::Cancelled, "the node of the call's parent was lost"),
-            Self::Stopping => (Errno::HostLost, "the node that ran the call is stopping"),
+            Self::ParentLost => (Errno::Cancelled, "the node running the call's parent was lost"),
+            Self::Stopping => (Errno::HostLost, "the node running the call is stopping"),
             Self::SessionLapsed => {
-                (Errno::HostLost, "the node that ran the call lost its session with the cluster")
+                (Errno::HostLost, "the node running the call lost its session with the cluster")
             }
             Self::JobAborted => (Errno::Failed, "the MPI job was aborted"),
         };
         CallError::new(code, detail)
     }
 
-    /// Whether somebody asked for it, now or by a deadline, and wants to know what the call did.
+    /// Whether a user requested the termination, directly or with a deadline, and so wants to know
+    /// what the call did.
     pub fn is_by_users(self) -> bool {
         matches!(self, Self::Cancelled | Self::TimedOut)
     }
@@ -200,35 +200,34 @@ impl EndReason {
     }
 }
 
-/// What a running call must hear at once: it is looked at on every poll of the call's fiber, and
-/// setting it wakes the fiber.
+/// The state that a running call shares with its owner. The termination reason is checked on every
+/// poll of the call's fiber, and setting it wakes the fiber.
 #[derive(Debug, Default)]
 pub struct CallControl {
     end: AtomicU8,
     why: OnceLock<String>,
     waker: AtomicWaker,
     started_us: AtomicU64,
-    /// How long it ran before the present poll, in nanoseconds.
+    /// Run time before the current poll.
     ran_ns: AtomicU64,
-    /// When that began, in nanoseconds of [`ticks`]; 0 when it does not run.
+    /// When the current poll started, in [`monotonic_ns`]; 0 between polls.
     polled_at: AtomicU64,
-    /// The bytes of its log, until it ends.
+    /// The call's log, until the call completes.
     pub(super) printed: Mutex<Vec<u8>>,
 }
 
-/// Nanoseconds since some moment in this process; never 0.
+/// Nanoseconds since an arbitrary instant in this process; never 0.
 pub(super) fn ticks() -> u64 {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     u64::try_from(START.elapsed().as_nanos()).unwrap_or(u64::MAX).saturating_add(1)
 }
 
 impl CallControl {
-    /// A call that may run.
     pub fn new() -> Arc<Self> {
         Arc::new(Self::default())
     }
 
-    /// Ends the call, for the first reason given; later ones are ignored.
+    /// Terminates the call. Only the first reason is kept.
     pub fn end(&self, reason: EndReason) {
         let first = self.end.compare_exchange(0, reason as u8, Ordering::AcqRel, Ordering::Acquire);
         if first.is_ok() {
@@ -236,7 +235,7 @@ impl CallControl {
         }
     }
 
-    /// Ends it as [`CallControl::end`] does; [`CallControl::error`] then says why in these words.
+    /// Like [`CallControl::terminate`], with a message for [`CallControl::error`].
     pub fn end_because(&self, reason: EndReason, why: &str) {
         if self.ended().is_none() {
             self.why.get_or_init(|| why.to_owned());
@@ -244,7 +243,7 @@ impl CallControl {
         self.end(reason);
     }
 
-    /// The error that the call's record gets when it ends for this reason.
+    /// The error to store in the call's record when it is terminated for `reason`.
     pub fn error(&self, reason: EndReason) -> CallError {
         match (reason, self.why.get()) {
             (EndReason::JobAborted | EndReason::TimedOut | EndReason::Cancelled, Some(why)) => {
@@ -254,12 +253,11 @@ impl CallControl {
         }
     }
 
-    /// Why it is to end, if it is.
     pub fn ended(&self) -> Option<EndReason> {
         EndReason::from_u8(self.end.load(Ordering::Acquire))
     }
 
-    /// Registers the task to wake when it is to end, then looks: use on every poll.
+    /// Checks for termination, and registers the task to be woken by it. Call this on every poll.
     pub fn poll_ended(&self, cx: &std::task::Context<'_>) -> Option<EndReason> {
         if let Some(reason) = self.ended() {
             return Some(reason);
@@ -268,14 +266,15 @@ impl CallControl {
         self.ended()
     }
 
-    /// What it has printed from a byte on, at most `most`; nothing once it has ended.
+    /// Reads up to `max_len` bytes of the log, starting at `offset`. The log is empty once the call
+    /// has completed.
     pub fn printed(&self, from: usize, most: usize) -> Bytes {
         let printed = self.printed.lock();
         let rest = printed.get(from..).unwrap_or_default();
         Bytes::copy_from_slice(&rest[..rest.len().min(most)])
     }
 
-    /// Counts what it does as time that it ran.
+    /// Runs `poll` and counts its duration as run time.
     pub fn runs<T>(&self, poll: impl FnOnce() -> T) -> T {
         let began = ticks();
         self.polled_at.store(began, Ordering::Relaxed);
@@ -285,12 +284,12 @@ impl CallControl {
         done
     }
 
-    /// Counts nanoseconds that it ran, or one of its threads.
+    /// Adds run time of the call or of one of its threads.
     pub(super) fn add_ran(&self, ns: u64) {
         self.ran_ns.fetch_add(ns, Ordering::Relaxed);
     }
 
-    /// How long it ran, without its waits.
+    /// The total run time, excluding waits.
     pub fn ran(&self) -> Duration {
         let now = match self.polled_at.load(Ordering::Relaxed) {
             0 => 0,
@@ -299,18 +298,13 @@ impl CallControl {
         Duration::from_nanos(self.ran_ns.load(Ordering::Relaxed).saturating_add(now))
     }
 
-    /// Notes that it began to run, `us` microseconds after `epoch`'s zero; 0 means not yet.
+    /// Records when the call started, in microseconds since the Unix epoch.
     pub fn set_started_us(&self, us: u64) {
         self.started_us.store(us, Ordering::Relaxed);
     }
 
-    /// When it began to run (microseconds since 1970), or 0.
+    /// When the call started, in microseconds since the Unix epoch; 0 if it has not.
     pub fn started_us(&self) -> u64 {
         self.started_us.load(Ordering::Relaxed)
     }
-}
-
-/// Time left until `deadline`; zero when it passed.
-pub fn left(deadline: Instant) -> Duration {
-    deadline.saturating_duration_since(Instant::now())
 }

@@ -1,4 +1,5 @@
-//! What an instance leaves when it ends, however it does: its output, its log, and what it wrote into files.
+//! The data that an instance leaves behind, however it terminates: its output, its log and its
+//! writes to files.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,29 +16,27 @@ use super::job::CallHost;
 use crate::errno::{CallError, Errno};
 use crate::files::FileError;
 
-/// How long what was written is tried to be kept, whatever time the call had: an owner that died is replaced by
-/// then.
+/// How long to keep trying to store written data, regardless of the call's deadline. A failed
+/// primary is replaced within this time.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// How long the result of a call waits for the release of its file locks.
+/// How long a call's result waits for the release of its file locks.
 const LOCK_PATIENCE: Duration = Duration::from_secs(5);
 
-/// What is left of an instance.
 #[derive(Default)]
 pub struct LeftByInstance {
-    /// The last output that it wrote.
+    /// The last output that the function wrote.
     pub output: Bytes,
-    /// Its log.
     pub log: Bytes,
-    /// Files that it wrote, and of which others lack something.
+    /// Files with writes that have not been stored yet.
     pub unsent: Vec<SpaceFile>,
-    /// The locks on files that it had.
+    /// File locks that are still held.
     pub locks: Option<HeldLocks>,
-    /// What a rank gives back of its files, within so many bytes.
+    /// A rank's private files, which are returned with its output, and the size limit for them.
     pub folder: Option<(RankFolder, u64)>,
 }
 
 impl LeftByInstance {
-    /// Has all that was written kept, before anybody hears of the end; an error if that fails.
+    /// Stores all written data and releases file locks. Call this before reporting the outcome.
     pub async fn keep(
         &mut self,
         host: &Arc<dyn CallHost>,
@@ -52,7 +51,7 @@ impl LeftByInstance {
         }
         if let Some((folder, most)) = self.folder.take() {
             let output = std::mem::take(&mut self.output);
-            // Copying much must not hold a worker of other guests.
+            // A large copy must not block a guest worker.
             let handle = control.clone();
             let results = move || handle.block_on(folder.results(output, most));
             let results = control.spawn_blocking(results).await;
@@ -62,7 +61,7 @@ impl LeftByInstance {
     }
 }
 
-/// Stores the data of files, and then releases locks, as the exit of a process does.
+/// Flushes the files and then releases the locks, as the exit of a process does.
 async fn close_all(
     files: Vec<SpaceFile>,
     locks: Option<HeldLocks>,
@@ -70,9 +69,9 @@ async fn close_all(
 ) -> Result<(), FileError> {
     let results = join_all(files.into_iter().map(store)).await;
     if let Some(locks) = locks {
-        // The next call must find them released. If that takes long, it goes on in the background.
+        // The next call should find the locks released. A slow release continues in the background.
         if timeout(LOCK_PATIENCE, control.spawn(locks.release())).await.is_err() {
-            tracing::debug!("a call completes before its file locks are released");
+            tracing::debug!("completing a call before its file locks are released");
         }
     }
     results.into_iter().collect()
@@ -84,7 +83,7 @@ async fn store(file: SpaceFile) -> Result<(), FileError> {
         return Ok(());
     };
     file.writer.iter().for_each(|writer| writer.give_up(why));
-    // Nobody can miss the data of a deleted file.
+    // Losing the data of a deleted file is harmless.
     if file.is_linked() { Err(why) } else { Ok(()) }
 }
 
@@ -97,6 +96,6 @@ fn not_kept(why: FileError) -> CallError {
     };
     CallError::new(
         code,
-        format!("cannot store the data that the function wrote to its files: {why}"),
+        format!("failed to store the data that the function wrote to its files: {why}"),
     )
 }

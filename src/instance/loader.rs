@@ -1,5 +1,5 @@
-//! Where modules come from: memory, disk, the cluster, or the compiler; each is fetched by one
-//! task however many calls wait for it.
+//! Loads modules from memory, disk, the cluster or the compiler, in that order. Concurrent requests
+//! for a module share one task.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -27,28 +27,25 @@ use super::{ModuleError, ModuleSource, bridges, engine, pruning, warmth};
 use crate::id::BlobHash;
 use crate::wire::module::{MAX_MODULE, UnfitModule};
 
-/// Longest time to fetch a module's bytes from the cluster.
 const FETCH: Duration = Duration::from_secs(60);
 
-/// Most artifacts that are remembered as compiled here, at some 100 bytes each. Others are compiled again.
+/// The most locally compiled artifacts that are remembered, at about 100 bytes each. Forgotten ones
+/// are compiled again.
 const MAX_TRUSTED: usize = 100_000;
-/// Least part of all that is compiled at once that a module counts for.
+/// Each module takes at least this fraction of the compile budget, however small it is.
 const LEAST_PART: usize = 32;
 
 type LoadedModule = Result<Arc<ReadyModule>, ModuleError>;
 type CompilerPermits = Box<dyn Fn() -> Result<ThreadPool, ThreadPoolBuildError> + Send + Sync>;
 
-/// The warm pool, with what its modules need.
 pub struct WarmPool {
-    /// Its engine, which takes the same artifacts.
+    /// Accepts the same artifacts as the cold pool's engine.
     pub engine: Engine,
-    /// The host interface.
     pub linker: Linker<InstanceState>,
-    /// Its free slots.
+    /// One permit per free slot.
     pub free: Arc<Semaphore>,
 }
 
-/// The modules of this node.
 pub struct ModuleLoader {
     engine: Engine,
     warm: Option<WarmPool>,
@@ -57,43 +54,38 @@ pub struct ModuleLoader {
     threaded: Option<Linker<InstanceState>>,
     cache: SizedCache<ReadyModule>,
     artifacts: ArtifactFolder,
-    /// Artifacts that this process compiled, by module: they are trusted.
+    /// The hashes of the artifacts that this process compiled, by module. They are trusted.
     own: Mutex<HashMap<BlobHash, BlobHash>>,
     flights: Mutex<HashMap<BlobHash, Shared<BoxFuture<'static, LoadedModule>>>>,
     source: Arc<dyn ModuleSource>,
     compilers: CompilerPermits,
-    /// Bytes of modules that may be compiled at once.
+    /// Limits the total size, in bytes, of the modules that are being compiled.
     compiling: Semaphore,
     control: Handle,
     meters: Arc<FunctionMetrics>,
 }
 
-/// What [`ModuleLoader`] is made of.
 pub struct ModuleLoaderSetup {
-    /// The engine.
     pub engine: Engine,
-    /// The host interface.
     pub linker: Linker<InstanceState>,
-    /// The same for modules with threads, in their engine; `None` if threads are turned off.
+    /// The linker for modules with threads, which have their own engine; `None` if threads are
+    /// disabled.
     pub threaded: Option<Linker<InstanceState>>,
-    /// The warm pool, if there is one.
     pub warm: Option<WarmPool>,
-    /// Where artifacts are kept.
+    /// The artifact directory.
     pub dir: PathBuf,
-    /// Bytes of modules kept in memory.
+    /// The size of the in-memory module cache, in bytes.
     pub cache: usize,
-    /// Makes the threads that compile a module.
+    /// Creates the thread pool for one compilation.
     pub compilers: CompilerPermits,
-    /// Where modules come from.
     pub source: Arc<dyn ModuleSource>,
-    /// The runtime that fetches.
+    /// The runtime on which modules are fetched.
     pub control: Handle,
-    /// Where to count.
     pub meters: Arc<FunctionMetrics>,
 }
 
 impl ModuleLoader {
-    /// Opens the folder of artifacts; nothing is loaded yet.
+    /// Opens the artifact directory. Modules are loaded on demand.
     pub fn open(setup: ModuleLoaderSetup) -> std::io::Result<Arc<Self>> {
         let fingerprint = engine::fingerprint(&setup.engine);
         Ok(Arc::new(Self {
@@ -114,12 +106,12 @@ impl ModuleLoader {
         }))
     }
 
-    /// The module if it is in memory.
+    /// Returns the module if it is in memory.
     pub fn ready(&self, wasm: &BlobHash) -> Option<Arc<ReadyModule>> {
         self.cache.get(wasm)
     }
 
-    /// What the host offers under a name.
+    /// Looks up an import that the host provides.
     pub fn offered(
         &self,
         store: StoreContextMut<'_, InstanceState>,
@@ -129,12 +121,12 @@ impl ModuleLoader {
         self.linker.get(store, module, name).ok()
     }
 
-    /// The hash of many bytes, found apart from the guests.
+    /// Hashes a large buffer without blocking a guest worker.
     pub async fn hash(&self, bytes: Bytes) -> wasmtime::Result<BlobHash> {
         Ok(self.control.spawn_blocking(move || BlobHash::of(&bytes)).await?)
     }
 
-    /// Whether it is in memory.
+    /// Whether the module is in memory.
     pub fn has(&self, wasm: &BlobHash) -> bool {
         self.cache.has(wasm)
     }
@@ -144,8 +136,8 @@ impl ModuleLoader {
         self.cache.keys()
     }
 
-    /// The module, from wherever it is. `bytes` is the module, where the caller has it. Dropping
-    /// the future gives up the wait only.
+    /// Loads a module. A caller that has the module's `bytes` can pass them to avoid a download.
+    /// Dropping the future does not cancel the load.
     pub fn load(
         self: &Arc<Self>,
         wasm: BlobHash,
@@ -162,7 +154,7 @@ impl ModuleLoader {
     ) -> Shared<BoxFuture<'static, LoadedModule>> {
         let control = self.control.clone();
         let task = control.spawn(async move {
-            // Also when this task panics, the next call must try anew.
+            // Remove the entry even if this task panics, so that the next call retries.
             let _landing = FlightGuard { modules: &self, wasm };
             let loaded = self.fetch(wasm, bytes).await;
             if let Ok(ready) = &loaded {
@@ -171,7 +163,8 @@ impl ModuleLoader {
             loaded
         });
         let joined = task.map(|joined| {
-            joined.unwrap_or_else(|_| Err(ModuleError::Unavailable("the loader failed".into())))
+            joined
+                .unwrap_or_else(|_| Err(ModuleError::Unavailable("the loader task failed".into())))
         });
         joined.boxed().shared()
     }
@@ -190,26 +183,24 @@ impl ModuleLoader {
         self.compile_apart(wasm, bytes).await
     }
 
-    /// Compiles it on threads of its own: one that takes long leaves others their share of the machine.
+    /// Compiles on dedicated threads, so that a slow compilation does not starve the others.
     async fn compile_apart(self: &Arc<Self>, wasm: BlobHash, bytes: Bytes) -> LoadedModule {
         let part = bytes.len().clamp(2 * MAX_MODULE / LEAST_PART, MAX_MODULE);
         let part = u32::try_from(part).unwrap_or(u32::MAX);
         let _turn = self.compiling.acquire_many(part).await;
         let threads = (self.compilers)().map_err(|error| {
-            ModuleError::Unavailable(format!(
-                "the compiler's threads could not be started: {error}"
-            ))
+            ModuleError::Unavailable(format!("failed to start the compiler threads: {error}"))
         })?;
         let (this, (send, receive)) = (self.clone(), oneshot::channel());
         threads.spawn(move || {
-            // Nobody may wait any more.
+            // The receiver may have been dropped.
             let _ = send.send(this.compile(wasm, &bytes));
         });
-        let failed = |_| ModuleError::Unavailable("the compiler failed on it".into());
+        let failed = |_| ModuleError::Unavailable("the compiler crashed".into());
         receive.await.map_err(failed)?
     }
 
-    /// The module from an artifact that this process compiled or that was recorded.
+    /// Loads the artifact that this process compiled or that the cluster recorded, if there is one.
     async fn trusted(self: &Arc<Self>, wasm: BlobHash) -> Option<Arc<ReadyModule>> {
         let own = self.own.lock().get(&wasm).copied();
         let expected = own.or_else(|| self.source.recorded(&wasm, self.fingerprint))?;
@@ -222,7 +213,9 @@ impl ModuleLoader {
         let bytes = self
             .blob(expected)
             .await
-            .inspect_err(|error| tracing::info!(%wasm, %error, "the artifact was not fetched"))
+            .inspect_err(
+                |error| tracing::info!(%wasm, %error, "failed to fetch the compiled module"),
+            )
             .ok()?;
         let this = self.clone();
         let taken = move || this.take_from_cluster(wasm, expected, bytes);
@@ -231,7 +224,7 @@ impl ModuleLoader {
 
     fn take_from_disk(&self, wasm: BlobHash, expected: BlobHash) -> Option<Arc<ReadyModule>> {
         let Some(trusted) = TrustedArtifact::check(self.artifacts.read(&wasm)?, expected) else {
-            tracing::warn!(%wasm, "the artifact on disk is not the recorded one and is not used");
+            tracing::warn!(%wasm, "ignoring a compiled module on disk that has the wrong hash");
             return None;
         };
         self.load_artifact(wasm, &trusted)
@@ -252,12 +245,12 @@ impl ModuleLoader {
     fn load_artifact(&self, wasm: BlobHash, trusted: &TrustedArtifact) -> Option<Arc<ReadyModule>> {
         let module = trusted.load(&self.engine);
         let module = module.inspect_err(
-            |error| tracing::warn!(%wasm, %error, "the recorded artifact does not load"),
+            |error| tracing::warn!(%wasm, %error, "failed to load the recorded compiled module"),
         );
         self.ready_from(&module.ok()?, trusted).ok()
     }
 
-    /// The module, ready for the pools in which it may run.
+    /// Links the module for each pool in which it may run.
     fn ready_from(&self, module: &Module, artifact: &TrustedArtifact) -> LoadedModule {
         let invalid = |error: wasmtime::Error| ModuleError::Invalid(format!("{error:#}"));
         if shared_memory(module).is_some() {
@@ -281,7 +274,7 @@ impl ModuleLoader {
             return Err(ModuleError::Invalid(text));
         }
         if BlobHash::of(bytes) != wasm {
-            return Err(ModuleError::Unavailable("its bytes are not those of its hash".into()));
+            return Err(ModuleError::Unavailable("its content does not match its hash".into()));
         }
         let begun = Instant::now();
         let invalid = |error: wasmtime::Error| ModuleError::Invalid(format!("{error:#}"));
@@ -303,7 +296,8 @@ impl ModuleLoader {
         self.meters.compiled(begun.elapsed());
         self.trust(wasm, BlobHash::of(&artifact));
         self.artifacts.write(&wasm, &artifact);
-        // The cluster remembers what was uploaded. Functions may make as many libraries as they like.
+        // Only uploaded modules are recorded in the cluster, because functions can create any
+        // number of libraries.
         if !is_library {
             self.source.clone().record(wasm, self.fingerprint, artifact);
         }
@@ -321,18 +315,18 @@ impl ModuleLoader {
     async fn blob(&self, hash: BlobHash) -> Result<Bytes, String> {
         match tokio::time::timeout(FETCH, self.source.blob(hash)).await {
             Ok(fetched) => fetched,
-            Err(_) => Err(format!("it did not arrive within {} s", FETCH.as_secs())),
+            Err(_) => Err(format!("the download timed out after {} s", FETCH.as_secs())),
         }
     }
 }
 
 fn threads_are_off() -> ModuleError {
-    let why = "it uses threads, which the setting function.threads turns off; build it without \
-               -pthread and -fopenmp";
+    let why = "it uses threads, which are disabled by the setting function.threads; build it \
+               without -pthread and -fopenmp";
     ModuleError::Invalid(why.to_owned())
 }
 
-/// Ends a flight when it is dropped.
+/// Removes a module from `in_flight` when dropped.
 struct FlightGuard<'a> {
     modules: &'a ModuleLoader,
     wasm: BlobHash,

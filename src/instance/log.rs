@@ -1,4 +1,4 @@
-//! The log of one call: its stdout and stderr, in order, bounded.
+//! The log of one call: its interleaved stdout and stderr, up to a size limit.
 
 use std::sync::Arc;
 
@@ -6,29 +6,28 @@ use bytes::Bytes;
 
 use super::job::CallControl;
 
-/// Bytes written so far, never more than the limit.
 #[derive(Debug)]
 pub struct GuestLog {
-    /// Has the bytes, so that they can be read while the call runs.
+    /// Holds the bytes, so that they can be read while the call runs.
     control: Arc<CallControl>,
-    /// So many of them are kept.
     most: usize,
     room: usize,
 }
 
 impl GuestLog {
-    /// One that takes `limit` bytes and keeps the first `most` of them: others have the rest.
+    /// Creates a log that accepts `limit` bytes but retains only the first `max_retained`. The rest
+    /// is only streamed to readers.
     pub fn new(control: Arc<CallControl>, most: u64, limit: u64) -> Self {
         let size = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
         Self { control, most: size(most), room: size(limit) }
     }
 
-    /// Bytes that still fit.
+    /// The number of bytes that can still be written.
     pub fn room(&self) -> usize {
         self.room
     }
 
-    /// Takes what fits of `text`; `false` when it did not all fit.
+    /// Appends as much of `text` as fits. Returns `false` if it was truncated.
     pub fn append(&mut self, text: &[u8]) -> bool {
         let mut bytes = self.control.printed.lock();
         let fits = text.len().min(self.room);
@@ -38,7 +37,7 @@ impl GuestLog {
         fits == text.len()
     }
 
-    /// All of it; the log is empty after.
+    /// Takes the retained bytes, leaving the log empty.
     pub fn take(&mut self) -> Bytes {
         Bytes::from(std::mem::take(&mut *self.control.printed.lock()))
     }

@@ -1,28 +1,28 @@
-//! Runs functions: compiled modules, the instance pool, and the actors that run instances.
+//! Runs functions: compiles modules, manages the instance pools and executes guests.
 //!
-//! Every call gets a fresh instance, and nothing of the instance survives the call.
-//! [`Functions::run`] hands a [`FunctionJob`] to an actor on the guest runtime. The actor loads the
-//! module (`loader`), makes an instance (`wasm_instance`), runs it on a fiber (`runner`) and
-//! delivers exactly one [`JobOutcome`] (`delivery`). Guests run at a lower priority, on threads
-//! without I/O or timers; the control runtime wakes their fibers.
+//! Every call gets a fresh instance, and nothing in the instance outlives the call.
+//! [`Functions::run`] hands a [`CallTask`] to an actor on the guest runtime. The actor loads the
+//! module (`loader`), creates an instance (`wasm_instance`), runs it on a fiber (`runner`) and
+//! delivers exactly one [`TaskOutcome`] (`delivery`). Guests run at a lower priority, on threads
+//! without I/O drivers or timers; the control runtime wakes their fibers.
 //!
-//! | file or folder | what it decides |
+//! | module | responsibility |
 //! |---|---|
-//! | `job`, `ranks` | what an instance may ask of calls and MPI, as traits; those for state are in [`crate::state::access`] |
-//! | `engine`, `module`, `bridges`, `deserialize` | how modules are compiled, and which native code is trusted |
-//! | `pruning`, `exports`, `patch` | what of a program is not compiled at all |
-//! | `warmth` | which programs run in the warm pool, whose free slots keep pages |
-//! | `loader`, `cache`, `artifact` | where a compiled module comes from |
-//! | `turns`, `count` | when a guest that computes gives way to others |
-//! | `carrier` | what a worker does next when its guest waits or ends |
-//! | `state`, `resources` | what the host knows of an instance, and what belongs to its call |
-//! | `threads` | how the threads of a call run and end |
-//! | `ending`, `left` | what the call's result is, and what it leaves |
-//! | `files` | the files that an instance sees |
-//! | `guest_clock` | what time functions read |
-//! | `libraries` | what a program loads while it runs |
-//! | `memory` | what is mapped in an instance's memory, and who may touch it |
-//! | `network` | where functions may connect to, and their sockets |
+//! | `task`, `ranks` | the traits through which an instance uses calls and MPI; those for state are in [`crate::state::access`] |
+//! | `engine`, `module`, `bridges`, `deserialize` | compilation, and which native code is trusted |
+//! | `pruning`, `exports`, `patch` | dead code elimination before compilation |
+//! | `pool_selection` | which programs may use the warm pool, whose free slots keep pages resident |
+//! | `loader`, `cache`, `artifact` | loading and caching compiled modules |
+//! | `time_slicing`, `count` | preemption and fairness between CPU-bound guests |
+//! | `run_next` | what a worker runs when its guest blocks or completes |
+//! | `state`, `resources` | the host's data for an instance and for its call |
+//! | `threads` | guest threads |
+//! | `termination`, `outputs` | the call's result, and the data that it leaves behind |
+//! | `files` | the guest's file system |
+//! | `guest_clock` | the guest's clocks |
+//! | `libraries` | dynamic linking |
+//! | `memory` | mappings in guest memory, and access to it from other threads |
+//! | `network` | network rules and sockets |
 //! | `host` | the imports that functions call |
 
 mod actor;
@@ -80,58 +80,60 @@ pub use threads::GuestThread;
 
 use crate::errno::{CallError, Errno};
 use crate::id::BlobHash;
+use crate::plural::counted;
 use delivery::{JobTask, failure};
 use network::NetworkPolicy;
 use network::rules::NetworkRule;
 
-/// Why bytes are no module that can be run.
+/// Why a module could not be loaded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ModuleError {
-    /// Not WebAssembly, or with features that are off.
-    #[error("this is no module that can run here: {0}")]
+    /// The bytes are not valid WebAssembly, or use a disabled feature.
+    #[error("invalid module: {0}")]
     Invalid(String),
-    /// It could not be fetched or compiled now.
-    #[error("the module could not be loaded: {0}")]
+    /// Fetching or compiling failed; a retry may succeed.
+    #[error("failed to load the module: {0}")]
     Unavailable(String),
 }
 
-/// Handle of the component. Cheap to clone; the guests end when the last one is dropped.
+/// Handle of this component. It is cheap to clone; dropping the last clone terminates all guests.
 #[derive(Clone)]
 pub struct Functions {
     inner: Arc<setup::RunningFunctions>,
 }
 
 impl Functions {
-    /// Runs a job. Never waits; exactly one [`JobOutcome`] reaches `job.done`, whatever happens:
-    /// `FAASM_EFULL` at once when [`Functions::capacity`] instances live.
+    /// Starts a task without blocking. `task.done` always receives exactly one [`TaskOutcome`]; at
+    /// [`Functions::capacity`] it receives `FAASM_EFULL` immediately.
     pub fn run(&self, job: FunctionJob) {
         let runner = &self.inner.runner;
         if !runner.count.enter() {
             let detail = format!(
-                "this node runs {} instances already, and can map the memory of no more; raise \
+                "this node is already running {} and cannot map memory for more; raise \
                  vm.max_map_count with sysctl",
-                runner.count.live()
+                counted(runner.count.live(), "instance")
             );
             (job.done)(failure(CallError::new(Errno::Full, detail)));
             return;
         }
         let span = job.span.clone();
-        let task = Box::new(JobTask::new(job, runner.count.clone()));
-        runner.carriers.start(Box::pin(runner.clone().run(task).instrument(span)));
+        let running = Box::new(JobTask::new(job, runner.count.clone()));
+        runner.carriers.start(Box::pin(runner.clone().run(running).instrument(span)));
     }
 
-    /// Says how a worker without work reads the network. The first way stays.
+    /// Sets the function with which an idle worker polls the network. Only the first call has an
+    /// effect.
     pub fn receive_by(&self, receive: ReceiveUntil) {
         self.inner.crew.carriers.receive_by(receive);
     }
 
-    /// Checks that bytes are a module this runtime accepts, compiles it, and keeps the artifact.
-    /// Unknown imports are accepted. `wasm` must be the hash of `bytes`.
+    /// Validates and compiles a module, and stores the artifact. Unknown imports are accepted.
+    /// `wasm` must be the hash of `bytes`.
     pub async fn compile(&self, wasm: BlobHash, bytes: bytes::Bytes) -> Result<(), ModuleError> {
         self.inner.runner.modules.load(wasm, Some(bytes)).await.map(drop)
     }
 
-    /// Whether the module is compiled and in memory here.
+    /// Whether the compiled module is in this node's memory.
     pub fn has(&self, wasm: &BlobHash) -> bool {
         self.inner.runner.modules.has(wasm)
     }
@@ -147,42 +149,42 @@ impl Functions {
         keys.into_iter().take(most).map(prefix).collect()
     }
 
-    /// Instances alive now.
+    /// The number of live instances.
     pub fn live(&self) -> usize {
         self.inner.runner.count.live()
     }
 
-    /// Instances that can be alive at once (bounded by configuration and `vm.max_map_count`).
+    /// The maximum number of live instances, as limited by the settings and `vm.max_map_count`.
     pub fn capacity(&self) -> usize {
         self.inner.runner.count.capacity()
     }
 
-    /// What the functions of a user may name of the network: one of these rules must cover it. `None` for anything.
+    /// The rules that limit the destinations of a user's functions, or `None` if they are
+    /// unrestricted.
     pub fn network_rules(&self, policy: &NetworkPolicy) -> Option<Vec<NetworkRule>> {
         self.inner.runner.network.user_rules(policy)
     }
 
-    /// Threads that run guests.
+    /// The number of threads that run guests.
     pub fn workers(&self) -> usize {
         self.inner.workers
     }
 
-    /// Private guest memory taken from the node's budget, in bytes.
+    /// Bytes of private guest memory charged to the node's budget.
     pub fn memory_used(&self) -> u64 {
         self.inner.runner.budget.used()
     }
 }
 
-/// Where functions get modules and tell of artifacts; the node implements it over consensus and
+/// Provides modules and records their compiled artifacts. The node implements it with consensus and
 /// the blob store.
 pub trait ModuleSource: Send + Sync + 'static {
-    /// A blob's bytes.
     fn blob(
         &self,
         hash: BlobHash,
     ) -> futures_util::future::BoxFuture<'static, Result<bytes::Bytes, String>>;
     /// The artifact hash recorded through Raft for a module and engine.
     fn recorded(&self, wasm: &BlobHash, engine: u64) -> Option<BlobHash>;
-    /// Store an artifact and record it through Raft, in the background.
+    /// Stores an artifact and records its hash through Raft, in the background.
     fn record(self: Arc<Self>, wasm: BlobHash, engine: u64, artifact: bytes::Bytes);
 }

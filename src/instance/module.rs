@@ -1,4 +1,4 @@
-//! A compiled module, made ready: its imports resolved, what it exports looked up.
+//! A compiled module with its imports resolved and its exports looked up.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,59 +12,55 @@ use super::state::InstanceState;
 use super::{ModuleError, exports};
 use crate::errno::CallError;
 
-/// The exports that the runtime uses, where the module has them.
+/// The exports that the runtime uses, if the module has them.
 pub struct ModuleExports {
-    /// `_start`: a command's beginning.
+    /// `_start`: a command's entry point.
     pub start: Option<ModuleExport>,
     /// `_initialize`: a reactor's constructors.
     pub initialize: Option<ModuleExport>,
     /// `__wasm_call_ctors`: a command's constructors.
     pub constructors: Option<ModuleExport>,
-    /// `_faasm_zygote`: what a function prepares once, if the constructors do not run it.
+    /// `_faasm_zygote`: the one-time initializer, unless the constructors call it.
     pub zygote: Option<ModuleExport>,
-    /// `main`, where there is no `_start`.
+    /// `main`, which is used if there is no `_start`.
     pub main: Option<ModuleExport>,
     /// The function table.
     pub table: Option<ModuleExport>,
-    /// The memory.
     pub memory: Option<ModuleExport>,
-    /// `wasi_thread_start`: where threads begin.
+    /// `wasi_thread_start`: the entry point of new threads.
     pub thread_start: Option<ModuleExport>,
     /// `fflush`.
     pub flush: Option<ModuleExport>,
-    /// `_faasm_begins_in_pwd`: its libc begins in the working directory, and so names whole paths.
+    /// `_faasm_begins_in_pwd`: the libc starts in the working directory, and so passes absolute
+    /// paths.
     pub names_whole_paths: bool,
 }
 
-/// The same module in the warm pool.
+/// A module linked for the warm pool.
 pub struct WarmModule {
-    /// The module there.
     pub module: Arc<ReadyModule>,
-    /// The free slots of that pool.
+    /// One permit per free slot of the warm pool.
     pub free: Arc<Semaphore>,
 }
 
-/// What a module's imports are.
+/// How a module's imports are resolved.
 pub enum ModuleImports {
-    /// The same for all its instances.
+    /// All instances share the same imports.
     Plain(InstancePre<InstanceState>),
-    /// These functions, and a shared memory of this type for each call.
+    /// The linker's functions, and a shared memory of this type for each call.
     Threaded(Box<Linker<InstanceState>>, MemoryType),
-    /// No instance can be made, for this reason.
+    /// An import cannot be provided, so every call fails with this error.
     Unknown(CallError),
 }
 
 /// A module that can be instantiated.
 pub struct ReadyModule {
-    /// Its imports.
     pub imports: ModuleImports,
-    /// The module itself.
     pub module: Module,
-    /// What it exports.
     pub exports: ModuleExports,
-    /// What its memory holds in the beginning, where instances must clean it.
+    /// The initial memory contents, in the warm pool, where instances must clean their memory.
     pub first: Option<FirstPages>,
-    /// The same for the warm pool, if it may run there.
+    /// The same module in the warm pool, if it is eligible.
     pub warm: Option<WarmModule>,
     /// Bytes of its code and data in memory.
     pub size: usize,
@@ -72,8 +68,8 @@ pub struct ReadyModule {
 }
 
 impl ReadyModule {
-    /// Resolves the imports. Unknown functions become traps that name them; another unknown
-    /// import makes every call end with an error that names it.
+    /// Resolves the imports. An unknown function traps when it is called; any other unknown import
+    /// makes every call fail. Both errors name the import.
     pub fn new(linker: &Linker<InstanceState>, module: &Module) -> Result<Self, ModuleError> {
         let range = module.image_range();
         let size = (range.end as usize).saturating_sub(range.start as usize);
@@ -81,14 +77,14 @@ impl ReadyModule {
         let imports = match unknown_value(module) {
             Some(error) => ModuleImports::Unknown(error),
             None => resolve(linker, module).map_err(|error| {
-                ModuleError::Invalid(format!("its imports do not fit: {error:#}"))
+                ModuleError::Invalid(format!("failed to link its imports: {error:#}"))
             })?,
         };
         let (first, warm, used) = (None, None, AtomicU64::new(0));
         Ok(Self { imports, module: module.clone(), exports, first, warm, size, used })
     }
 
-    /// The same for the warm pool, whose instances clean their memory.
+    /// Makes instances clean their memory, as the warm pool requires.
     pub fn cleaned(mut self) -> Self {
         if let Some(ExternType::Memory(memory)) = self.module.get_export("memory") {
             let bytes = memory.minimum().saturating_mul(memory.page_size());
@@ -99,7 +95,8 @@ impl ReadyModule {
         self
     }
 
-    /// What the next instance is made of: while the warm pool has room, the module there with a slot.
+    /// Selects the module for a new instance: the warm pool's, with a permit, if that pool has a
+    /// free slot.
     pub fn next(self: Arc<Self>) -> (Arc<Self>, Option<OwnedSemaphorePermit>) {
         let slot = self.warm.as_ref().and_then(|warm| {
             Some((warm.module.clone(), warm.free.clone().try_acquire_owned().ok()?))
@@ -110,18 +107,17 @@ impl ReadyModule {
         }
     }
 
-    /// Notes a use, for the cache: larger is later.
+    /// Records a use at the cache's logical time `clock`.
     pub fn touch(&self, clock: u64) {
         self.used.store(clock, Ordering::Relaxed);
     }
 
-    /// When it was used last.
     pub fn used(&self) -> u64 {
         self.used.load(Ordering::Relaxed)
     }
 }
 
-/// The type of the memory that its threads share, if it has threads.
+/// The type of the imported shared memory, if the module uses threads.
 pub fn shared_memory(module: &Module) -> Option<MemoryType> {
     module.imports().find_map(|import| import.ty().memory().filter(|it| it.is_shared()).cloned())
 }
@@ -135,7 +131,8 @@ fn resolve(linker: &Linker<InstanceState>, module: &Module) -> wasmtime::Result<
     })
 }
 
-/// The first import that is neither a function nor a shared memory: the host offers none such.
+/// The error for the first import that is neither a function nor a shared memory. The host provides
+/// no other kinds.
 fn unknown_value(module: &Module) -> Option<CallError> {
     let is_offered = |of: ExternType| match of {
         ExternType::Memory(memory) => memory.is_shared(),

@@ -1,4 +1,4 @@
-//! Copying a part of a module with some of its bytes replaced. Pure.
+//! Copies a range of a module while replacing some of its bytes. Pure.
 
 use std::ops::Range;
 
@@ -6,35 +6,35 @@ use wasm_encoder::Encode;
 use wasmparser::BinaryReader;
 use wasmtime::{Result, format_err};
 
-/// A copy in the making. Replacements come in the order of their places.
+/// A copy in progress. Replacements must be made in ascending order of offset.
 pub struct ModulePatch<'a> {
     wasm: &'a [u8],
-    /// What is still to be copied.
+    /// The range that has not been copied yet.
     left: Range<usize>,
     copy: Vec<u8>,
 }
 
 impl<'a> ModulePatch<'a> {
-    /// Of this range of a module.
     pub fn new(wasm: &'a [u8], range: Range<usize>) -> Self {
         Self { wasm, copy: Vec::with_capacity(range.len()), left: range }
     }
 
-    /// Leaves a range out; what takes its place is to be appended to the result.
+    /// Skips `range`. The caller appends its replacement to the returned buffer.
     pub fn replace(&mut self, range: Range<usize>) -> Result<&mut Vec<u8>> {
         let before = self.wasm.get(self.left.start..range.start);
-        self.copy.extend_from_slice(before.ok_or_else(|| format_err!("it is cut short"))?);
+        self.copy.extend_from_slice(before.ok_or_else(|| format_err!("unexpected end of module"))?);
         self.left.start = range.end;
         Ok(&mut self.copy)
     }
 
-    /// Adds to the number that begins at an offset; what follows the number may be appended to the result.
+    /// Increases the LEB128 number at `offset`. The caller may append more bytes to the returned
+    /// buffer.
     pub fn raise(&mut self, at: usize, by: u32) -> Result<&mut Vec<u8>> {
         let raised = self.reader(at).read_var_u32()?.checked_add(by);
-        self.set(at, raised.ok_or_else(|| format_err!("an index is too large"))?)
+        self.set(at, raised.ok_or_else(|| format_err!("index out of range"))?)
     }
 
-    /// Replaces that number.
+    /// Replaces the LEB128 number at `offset`.
     pub fn set(&mut self, at: usize, number: u32) -> Result<&mut Vec<u8>> {
         let mut reader = self.reader(at);
         reader.read_var_u32()?;
@@ -43,12 +43,11 @@ impl<'a> ModulePatch<'a> {
         Ok(copy)
     }
 
-    /// Reads the module from an offset on.
     pub fn reader(&self, at: usize) -> BinaryReader<'a> {
         BinaryReader::new(self.wasm.get(at..).unwrap_or_default(), at)
     }
 
-    /// The copy, to its end.
+    /// Copies the rest of the range and returns the result.
     pub fn finish(mut self) -> Result<Vec<u8>> {
         self.replace(self.left.end..self.left.end)?;
         Ok(self.copy)

@@ -1,8 +1,10 @@
-//! Takes out of a program what nothing can reach. Pure.
+//! Dead code elimination for programs. Pure.
 //!
-//! `faasm-cc` exports all that it links, for libraries. Every instance would pay for those exports and for the imports
-//! that they call, and the compiler for their code. Functions with a body keep their numbers, which traps show: an
-//! import that goes becomes a function before them, and one that is not reached only traps.
+//! `faasm-cc` exports everything that it links, for use by libraries. Those exports, and the
+//! imports that they call, would slow down every instantiation, and their code would slow down
+//! compilation. Defined functions keep their indices, which appear in traps: a removed import
+//! becomes a stub in front of them, and the body of an unreachable function is replaced with a
+//! trap.
 
 use std::ops::Range;
 
@@ -18,16 +20,17 @@ use wasmtime::{Result, bail, ensure, format_err};
 use super::exports;
 use super::patch::ModulePatch;
 
-/// With fewer exports to lose a program stays as it is.
+/// A program with fewer removable exports is left unchanged.
 const FEW_EXPORTS: usize = 8;
 
-/// The program without that; `None` if it has little to lose, may load libraries, or is no plain and valid one.
+/// Removes unreachable code. Returns `None` if there is little to remove, or if the program can
+/// load libraries, is invalid or uses an unsupported construct.
 pub fn pruned(wasm: &[u8]) -> Option<Vec<u8>> {
     let program = ProgramGraph::of(wasm).ok()?;
     if program.exports.iter().filter(|export| !is_wanted(export)).count() < FEW_EXPORTS {
         return None;
     }
-    // What is wrong in a part that goes is an error all the same.
+    // Validate first, so that pruning cannot hide an error in removed code.
     Validator::new().validate_all(wasm).ok()?;
     let reached = program.reached().ok()?;
     let uses_names = |(import, reached): (&FunctionImport<'_>, &bool)| {
@@ -37,7 +40,8 @@ pub fn pruned(wasm: &[u8]) -> Option<Vec<u8>> {
         return None;
     }
     let pruned = PrunedProgram::new(wasm, program, reached).write().ok()?;
-    // It is not where a constant names a global that went, or only an export declared a function.
+    // The result is invalid if a constant refers to a removed global, or if only a removed export
+    // declared a function.
     Validator::new().validate_all(&pruned).is_ok().then_some(pruned)
 }
 
@@ -52,23 +56,22 @@ struct FunctionImport<'a> {
     of_type: u32,
 }
 
-/// The functions of a program, and where they are named.
+/// A program's functions and the references to them.
 #[derive(Default)]
 struct ProgramGraph<'a> {
     imports: Vec<FunctionImport<'a>>,
     memories: Vec<Import<'a>>,
     bodies: Vec<FunctionBody<'a>>,
     exports: Vec<Export<'a>>,
-    /// Where each global begins.
+    /// The offset of each global.
     globals: Vec<usize>,
-    /// The functions of tables and the one that starts, each with the offset of its number.
+    /// The start function and the functions in tables, as the offset and value of each index.
     listed: Vec<(usize, u32)>,
 }
 
-/// What can be reached.
 struct ReachedParts {
     functions: Vec<bool>,
-    /// How many of the first globals.
+    /// The length of the prefix of the globals that must be kept.
     globals: usize,
 }
 
@@ -78,7 +81,7 @@ impl<'a> ProgramGraph<'a> {
         for payload in Parser::new(0).parse_all(wasm) {
             graph.add(payload?)?;
         }
-        ensure!(!graph.bodies.is_empty(), "it has no code");
+        ensure!(!graph.bodies.is_empty(), "the module has no code");
         Ok(graph)
     }
 
@@ -91,14 +94,17 @@ impl<'a> ProgramGraph<'a> {
             }
             Payload::TableSection(tables) => {
                 for table in tables {
-                    ensure!(matches!(table?.init, TableInit::RefNull), "a table has a first value");
+                    ensure!(
+                        matches!(table?.init, TableInit::RefNull),
+                        "a table has an initializer"
+                    );
                 }
             }
             Payload::GlobalSection(globals) => {
                 for global in globals.into_iter_with_offsets() {
                     let (at, global) = global?;
                     let is_reference = matches!(global.ty.content_type, ValType::Ref(_));
-                    ensure!(!is_reference, "a global may name a function");
+                    ensure!(!is_reference, "a global may refer to a function");
                     self.globals.push(at);
                 }
             }
@@ -109,7 +115,7 @@ impl<'a> ProgramGraph<'a> {
             Payload::ElementSection(elements) => {
                 for element in elements {
                     let ElementItems::Functions(functions) = element?.items else {
-                        bail!("expressions name functions");
+                        bail!("an element segment uses expressions");
                     };
                     for function in functions.into_iter_with_offsets() {
                         self.listed.push(function?);
@@ -127,12 +133,12 @@ impl<'a> ProgramGraph<'a> {
         match ty {
             TypeRef::Func(of_type) => self.imports.push(FunctionImport { module, name, of_type }),
             TypeRef::Memory(_) => self.memories.push(import),
-            _ => bail!("it imports what the host does not offer"),
+            _ => bail!("unsupported kind of import"),
         }
         Ok(())
     }
 
-    /// The program must be valid.
+    /// Computes what is reachable. The program must be valid.
     fn reached(&self) -> Result<ReachedParts> {
         let mut functions = vec![false; self.imports.len() + self.bodies.len()];
         let wanted = |kind| {
@@ -170,12 +176,12 @@ fn named_function(operator: &Operator<'_>) -> Option<u32> {
     }
 }
 
-/// Writes what is left of a program.
+/// Writes the reachable parts of a program.
 struct PrunedProgram<'a> {
     wasm: &'a [u8],
     program: ProgramGraph<'a>,
     reached: ReachedParts,
-    /// The new number of each import that stays.
+    /// The new index of each retained import.
     numbers: Vec<u32>,
 }
 
@@ -193,7 +199,7 @@ impl<'a> PrunedProgram<'a> {
         self.numbers.get(function as usize).copied().unwrap_or(function)
     }
 
-    /// The imports that stay, or those that go.
+    /// The retained imports, or the removed ones.
     fn imports(&self, stay: bool) -> impl Iterator<Item = &FunctionImport<'a>> {
         let all = self.program.imports.iter().zip(&self.reached.functions);
         all.filter(move |(_, reached)| **reached == stay).map(|(import, _)| import)
@@ -208,7 +214,7 @@ impl<'a> PrunedProgram<'a> {
                 Payload::ImportSection(_) => module.section(&self.import_section()),
                 Payload::ExportSection(_) => module.section(&self.export_section()),
                 Payload::CodeSectionStart { .. } => module.section(&self.code_section()?),
-                // The others may name places in the code, which have moved.
+                // Other custom sections may contain code offsets, which have changed.
                 Payload::CustomSection(custom) if custom.name() != "name" => continue,
                 other => module.section(&RawSection { id, data: &self.patched(&other, range)? }),
             };
@@ -284,7 +290,7 @@ impl<'a> PrunedProgram<'a> {
             section.function(&traps);
         }
         let reached = self.reached.functions.get(self.program.imports.len()..);
-        let reached = reached.ok_or_else(|| format_err!("functions are missing"))?;
+        let reached = reached.ok_or_else(|| format_err!("the reachability table is too short"))?;
         for (body, reached) in self.program.bodies.iter().zip(reached) {
             match reached {
                 true => section.raw(&self.body(body)?),
@@ -299,7 +305,7 @@ impl<'a> PrunedProgram<'a> {
         for operator in body.get_operators_reader()?.into_iter_with_offsets() {
             let (operator, at) = operator?;
             if let Some(function) = named_function(&operator) {
-                // Behind the one byte of the instruction.
+                // The index follows the one-byte opcode.
                 patch.set(at + 1, self.number(function))?;
             }
         }
@@ -313,7 +319,7 @@ mod tests {
 
     use super::*;
 
-    /// A program with these parts behind its imports, and many exports that nobody wants.
+    /// A program with the given imports and parts, and enough unused exports to be pruned.
     fn program(imports: &str, parts: &str) -> Vec<u8> {
         let unwanted: String = (0..FEW_EXPORTS)
             .map(|n| format!(r#"(func (export "f{n}") (result i32) (call $unused))"#))

@@ -1,5 +1,5 @@
-//! Ranks of MPI jobs: the seam between calls, which place and start them, and the part that serves
-//! what they ask for.
+//! The interface between the calls component, which places and starts the ranks of MPI jobs, and
+//! the MPI implementation.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -10,57 +10,59 @@ use crate::id::CallId;
 use crate::wire::jobs::{JobAbort, SentTraffic};
 use crate::wire::mpi::RankSeat;
 
-/// Gives calls that are ranks their place in a world.
+/// Attaches calls to their MPI world as ranks.
 pub trait RankSpace: Send + Sync {
-    /// The place of a rank that is about to run here: what [`Job::rank`](super::FunctionJob::rank) is
-    /// given. Dropping it is the end of the rank. `control` ends it when the job ends.
+    /// Attaches a rank that is about to run on this node, and returns the value for
+    /// [`CallTask::rank`](super::CallTask::rank). Dropping the value ends the rank. `control` is
+    /// used to terminate the rank when the job ends.
     fn seat(
         &self,
-        seat: &RankSeat,
+        assignment: &RankSeat,
         control: &Arc<CallControl>,
     ) -> Result<Box<dyn Any + Send + Sync>, CallError>;
 
-    /// What a rank of this node has sent to whom in this try at a job: asked while it runs, and
-    /// once when it has ended.
+    /// The traffic that a local rank has sent to each peer in this attempt. It is queried while the
+    /// rank runs, and once after it exits.
     fn sent(&self, _world: CallId, _epoch: u32, _rank: u32) -> Vec<SentTraffic> {
         Vec::new()
     }
 
-    /// In which call of MPI a rank of this node waits, if it does.
+    /// The MPI function in which a local rank is blocked, if any.
     fn waits_in(&self, _world: CallId, _epoch: u32, _rank: u32) -> Option<&'static str> {
         None
     }
 
-    /// Why this try at a job was aborted, if it was: asked when a rank of this node has ended.
+    /// Why this attempt was aborted, if it was. It is queried when a local rank has exited.
     fn aborted(&self, _world: CallId, _epoch: u32) -> Option<JobAbort> {
         None
     }
 }
 
-/// What [`RankSpace::seat`] gives.
+/// The concrete type that [`RankProvider::attach_rank`] returns.
 pub struct SeatedRank {
-    /// The rank, for the part that serves its calls.
+    /// The MPI implementation's state for the rank.
     pub rank: Box<dyn Any + Send + Sync>,
-    /// How many ranks of its job share this node, itself among them.
+    /// The number of the job's ranks on this node, including this one.
     pub ranks_here: u32,
 }
 
 impl SeatedRank {
-    /// Both of these; a seat of another kind is a rank that has its node to itself.
+    /// Splits an attached rank into its fields. A value of any other type is treated as the only
+    /// rank on its node.
     pub(super) fn apart(seat: Box<dyn Any + Send + Sync>) -> (Box<dyn Any + Send + Sync>, u32) {
         seat.downcast::<Self>().map_or_else(|rank| (rank, 1), |seat| (seat.rank, seat.ranks_here))
     }
 }
 
-/// What a rank tells of itself, for its job to know how it left.
+/// A step that a rank reports, so that its job can interpret the rank's exit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RankNews {
-    /// It called `MPI_Init`.
+    /// The rank called `MPI_Init`.
     Begun,
-    /// It called `MPI_Finalize`.
+    /// The rank called `MPI_Finalize`.
     Finalized,
-    /// It handles errors itself: when another rank fails, the job goes on without that one.
+    /// The rank handles errors itself, so the job continues when another rank fails.
     Tolerates,
-    /// It deals with the failure of others: asks who failed, or goes on without them.
+    /// The rank reacted to a failure: it queried the failed ranks, or continued without them.
     Deals,
 }

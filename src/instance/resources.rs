@@ -1,4 +1,4 @@
-//! What belongs to a call and changes while it runs. Its threads have it in turn.
+//! The mutable resources of a call. Only one of its threads holds them at a time.
 
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -17,44 +17,40 @@ use super::memory::regions::InstanceRegions;
 use super::network::guest::GuestNetwork;
 use super::views::ValueViews;
 
-/// The resources of one call.
 pub struct CallResources {
-    /// What is left to read of stdin, which begins as its input.
+    /// The unread part of stdin, which starts as the call's input.
     pub stdin: Bytes,
-    /// How many bytes came on stdin since, as long as a rank may hope for more.
+    /// Bytes that a rank has received from the job's stdin since it started; `None` if no more can
+    /// arrive.
     pub typed: Option<u64>,
     /// The last output written.
     pub output: Bytes,
     /// stdout and stderr.
     pub log: GuestLog,
-    /// Memory taken.
     pub growth: MemoryGrowth,
     /// What is mapped above the initial memory.
     pub regions: InstanceRegions,
-    /// Its break, once it has asked for it.
+    /// Set when the guest first uses `brk`.
     pub program_break: Option<ProgramBreak>,
-    /// What it has of the state.
+    /// The values that the call has mapped.
     pub views: ValueViews,
-    /// Whether the guest's libc has laid out its heap, so that the host may grow the memory.
+    /// Whether the guest's libc has initialized its heap, so that the host may grow the memory.
     pub primed: bool,
-    /// The memory as others see it, once something made it known to them.
+    /// The handle through which other threads access the memory. It is created on first use.
     pub door: Option<Arc<MemoryHandle>>,
-    /// What it is in an MPI job, for the part that serves those.
+    /// The MPI implementation's state, if the call is a rank.
     pub mpi: Option<Box<dyn Any + Send + Sync>>,
-    /// WASI.
     pub wasi: WasiState,
-    /// The files of a rank that gives them back when it ends, within so many bytes.
+    /// A rank's private files, which are returned with its output, and the size limit for them.
     pub folder: Option<(RankFolder, u64)>,
-    /// Its sockets.
     pub network: GuestNetwork,
-    /// The output of a child that is being read piece by piece.
+    /// The handle and output of the child whose output is being read in chunks.
     pub fetched: Option<(u32, Bytes)>,
-    /// Children of which the log says how they failed.
+    /// Children whose failure has already been logged.
     pub(super) failed: BTreeSet<u32>,
 }
 
 impl CallResources {
-    /// What the call leaves.
     pub(super) fn take_left(&mut self) -> LeftByInstance {
         LeftByInstance {
             output: self.wasi.printed.take().map_or(std::mem::take(&mut self.output), Into::into),
@@ -65,7 +61,8 @@ impl CallResources {
         }
     }
 
-    /// Ends the copies of others, then un-maps the regions. The memory must still be there, and may go after this.
+    /// Waits for copies by other threads to finish, then unmaps the regions. This must be called
+    /// before the memory is freed.
     pub(super) fn leave_memory(&mut self) {
         if let Some(door) = self.door.take() {
             door.close();

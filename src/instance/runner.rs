@@ -1,4 +1,4 @@
-//! Running one call: load its module, make an instance, run it, and tell how it ended.
+//! Runs one call: loads its module, creates an instance, executes it and delivers the outcome.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -29,35 +29,29 @@ use crate::files::FileError;
 use crate::id::BlobHash;
 use crate::wire::calls::CallTimes;
 
-/// An instance with more memory than this, in bytes, is taken down on the control runtime's
-/// blocking threads: giving a gibibyte back to the kernel takes some 50 ms.
+/// An instance with more memory than this is dropped on the control runtime's blocking threads,
+/// because returning a gibibyte to the kernel takes about 50 ms.
 const LARGE: u64 = 8 << 20;
 
-/// What all instances share.
+/// The services that all instances share.
 pub struct InstanceRunner {
-    /// The modules.
     pub modules: Arc<ModuleLoader>,
-    /// The control runtime: its timers serve the waits of guests.
+    /// The control runtime, which provides the timers for guests.
     pub control: Handle,
     /// The runtime that guests run on.
     pub workers: Handle,
-    /// Starts guests there.
     pub carriers: Arc<GuestCarriers>,
-    /// Turns of long-running calls.
     pub gate: Arc<LongCallTurns>,
-    /// Memory of all guests.
+    /// The node's budget for guest memory.
     pub budget: Arc<ByteBudget>,
-    /// Libraries that instances loaded.
+    /// The node's budget for the number of loaded libraries.
     pub libraries: Arc<ByteBudget>,
-    /// Live instances.
     pub count: Arc<InstanceCount>,
-    /// Where to count.
     pub meters: Arc<FunctionMetrics>,
-    /// Sockets.
     pub network: Arc<NodeNetwork>,
 }
 
-/// What a call has got so far, which outlasts its future.
+/// The instances of a call, which must outlive its future so that they can be torn down.
 #[derive(Default)]
 struct MadeForCall {
     instance: Option<WasmInstance>,
@@ -65,13 +59,13 @@ struct MadeForCall {
 }
 
 impl InstanceRunner {
-    /// Runs a task to its outcome. When the future is dropped, or panics, the outcome is
-    /// `FAASM_EFAILED`.
+    /// Runs a task and delivers its outcome, which is `FAASM_EFAILED` if the future is dropped or
+    /// panics.
     ///
-    /// Guest workers have no timers, so all of it is polled within the control
-    /// runtime. That includes the delivery of the outcome, which may start other calls.
-    pub async fn run(self: Arc<Self>, task: Box<JobTask>) {
-        let mut run = std::pin::pin!(self.run_to_outcome(task));
+    /// Guest workers have no timers, so the future is polled in the context of the control runtime.
+    /// That includes the delivery of the outcome, which may start other calls.
+    pub async fn run(self: Arc<Self>, running: Box<JobTask>) {
+        let mut run = std::pin::pin!(self.run_to_outcome(running));
         std::future::poll_fn(|cx| {
             let _timers = self.control.enter();
             run.as_mut().poll(cx)
@@ -79,15 +73,15 @@ impl InstanceRunner {
         .await;
     }
 
-    async fn run_to_outcome(&self, mut task: Box<JobTask>) {
-        let job = &mut task.job;
+    async fn run_to_outcome(&self, mut running: Box<JobTask>) {
+        let job = &mut running.job;
         let control = job.control.clone();
         let mut made = MadeForCall::default();
-        // Boxed, since every future around it would have room for it, some twice; and a waiting
-        // call should be small.
+        // Boxed to keep a blocked call small: every enclosing future would reserve space for this
+        // one, some of them twice.
         let guest = Box::pin(self.drive(job, &mut made));
         let mut result = self.watch(&control, guest).await;
-        // The slot is free before anyone hears of the end.
+        // Free the pool slot before reporting the outcome.
         let mut left = match (made.instance, made.threads) {
             (Some(cell), _) => self.take_down(cell).await,
             (_, Some(threads)) => {
@@ -109,31 +103,31 @@ impl InstanceRunner {
         };
         self.meters.ended(&result);
         let times = CallTimes { accepted_us: 0, started_us, ended_us };
-        // What its children left is given back before anyone hears of the end, too.
-        let JobTask { job, delivery } = *task;
+        // Likewise, release what the call's children left behind.
+        let JobTask { job, delivery } = *running;
         drop(job);
         delivery.deliver(JobOutcome { result, output, log, times });
     }
 
-    /// Ends an instance; gives what is left of it.
+    /// Drops an instance and returns its outputs.
     async fn take_down(&self, mut cell: WasmInstance) -> LeftByInstance {
         let left = cell.take_left();
         if cell.memory() <= LARGE {
             drop(cell);
         } else if let Err(error) = self.control.spawn_blocking(move || drop(cell)).await {
-            tracing::error!(%error, "a large instance was not taken down in order");
+            tracing::error!(%error, "failed to tear down a large instance");
         }
         left
     }
 
-    /// The same for a call with threads.
+    /// Stops and drops the threads of a call, and returns its outputs.
     async fn end_threads(&self, threads: ThreadedInstance) -> Result<LeftByInstance, CallError> {
         threads.stop().await;
         if threads.weight() <= LARGE {
             return Ok(threads.finish());
         }
         self.control.spawn_blocking(move || threads.finish()).await.map_err(|error| {
-            CallError::new(Errno::Failed, format!("the call's output was lost: {error}"))
+            CallError::new(Errno::Failed, format!("failed to collect the call's output: {error}"))
         })
     }
 
@@ -147,7 +141,7 @@ impl InstanceRunner {
             (false, true) => PathManner::Either,
             (false, false) => PathManner::Confined,
         };
-        // What few calls need is boxed: this future has room for all of it.
+        // Rare paths are boxed, so that they do not enlarge this future.
         let state = match job.rank.is_some() {
             true => Box::pin(self.rank(job, manner)).await?,
             false => self.function(job, manner),
@@ -176,15 +170,15 @@ impl InstanceRunner {
         InstanceState::new(job, self, files, Vec::new())
     }
 
-    /// A rank has the files of its job together with the others; without those it has what came with its input for
-    /// itself, and gives it back.
+    /// A rank mounts its job's shared file tree. Without one, it gets a private copy of the files
+    /// in its input, and returns them with its output.
     async fn rank(
         &self,
         job: &mut FunctionJob,
         manner: PathManner,
     ) -> Result<InstanceState, CallError> {
         let failed = |error: FileError| {
-            let why = format!("the files that go with the job cannot be put in place: {error}");
+            let why = format!("failed to set up the job's files: {error}");
             CallError::new(Errno::Failed, why)
         };
         if let Some(tree) = job.job_tree.take() {
@@ -216,8 +210,8 @@ impl InstanceRunner {
         })
     }
 
-    /// Polls a guest until its control says that it is to end. The future is dropped before this
-    /// returns.
+    /// Polls a guest until it completes or `control` terminates it. The future is dropped before
+    /// this returns.
     async fn watch(
         &self,
         control: &CallControl,

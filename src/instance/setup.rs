@@ -1,4 +1,4 @@
-//! Starting the component: engine, threads, actors.
+//! Starts the component: engines, threads and actors.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -24,74 +24,53 @@ use crate::config::FunctionOptions;
 use crate::instance::host;
 use crate::telemetry::memory;
 
-/// How much guests give way to the rest of the node: a guest that burns the CPU must never delay
+/// Guests run at a lower priority than the rest of the node, so that a CPU-bound guest never delays
 /// a heartbeat.
 const GUEST_NICE: i32 = 5;
-/// Compilers give way to guests as well.
+/// Compilers run at an even lower priority than guests.
 const COMPILER_NICE: i32 = 10;
-/// Polls after which a guest worker looks at the queue that other runtimes fill; small, since one
-/// poll may last a whole millisecond; not 1, which would starve the worker's own queue.
+/// The number of polls between a worker's checks of the global queue, which other runtimes fill. It
+/// is small because one poll can take a millisecond, but not 1, which would starve the local queue.
 const QUEUE_INTERVAL: u32 = 2;
 /// Stack of a compiler thread, in bytes: Cranelift recurses deeply on generated code.
 const COMPILER_STACK: usize = 8 << 20;
 
-/// What the component is started with.
 pub struct FunctionSetup {
-    /// Settings.
     pub options: FunctionOptions,
-    /// Where compiled modules are kept; made when missing.
+    /// The directory for compiled modules, which is created if it is missing.
     pub dir: PathBuf,
-    /// Where modules come from.
     pub source: Arc<dyn ModuleSource>,
     /// The control runtime: timers, I/O, blocking work.
     pub control: Handle,
-    /// Adds imports beside those of the host interface.
+    /// Adds imports to those of the host interface.
     pub imports: fn(&mut Linker<InstanceState>) -> wasmtime::Result<()>,
 }
 
 /// Why the component could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum FunctionStartError {
-    /// The engine.
     #[error(
-        "the pool of {instances} instances could not be made: {error:#}; lower \
-         function.instances, or allow more address space (ulimit -v)"
+        "failed to create a pool of {instances} instances: {error:#}; lower function.instances, \
+         or allow more address space (ulimit -v)"
     )]
-    Engine {
-        /// Instances asked for.
-        instances: usize,
-        /// What wasmtime says.
-        error: wasmtime::Error,
-    },
-    /// A thread or a runtime.
-    #[error("a thread could not be started: {0}")]
+    Engine { instances: usize, error: wasmtime::Error },
+    #[error("failed to start a thread: {0}")]
     Thread(#[source] std::io::Error),
-    /// The folder of compiled modules.
-    #[error("the folder of compiled modules {dir} cannot be used: {error}")]
-    Folder {
-        /// Which.
-        dir: PathBuf,
-        /// Why.
-        error: std::io::Error,
-    },
-    /// What functions may connect to.
-    #[error("the setting function.network: {0}")]
+    #[error("failed to open the compiled module directory {dir}: {error}")]
+    Folder { dir: PathBuf, error: std::io::Error },
+    #[error("invalid setting function.network: {0}")]
     Network(String),
-    /// The machine's memory.
-    #[error("the machine's memory could not be read: {0}")]
+    #[error("failed to determine the machine's memory size: {0}")]
     Memory(String),
-    /// The actors.
-    #[error("the supervisor could not be started: {0}")]
+    #[error("failed to start the instance supervisor: {0}")]
     Supervisor(#[from] ractor::SpawnErr),
 }
 
 /// The running component.
 pub struct RunningFunctions {
-    /// What instances share.
     pub runner: Arc<InstanceRunner>,
-    /// The actors.
     pub crew: Arc<InstanceActors>,
-    /// Guest threads.
+    /// The number of threads that run guests.
     pub workers: usize,
     _ticker: EpochTicker,
     guests: Option<Runtime>,
@@ -100,20 +79,20 @@ pub struct RunningFunctions {
 impl Drop for RunningFunctions {
     fn drop(&mut self) {
         if let Some(guests) = self.guests.take() {
-            // This may be a thread of a runtime, where waiting is forbidden.
+            // This may run on a runtime's thread, where blocking is not allowed.
             guests.shutdown_background();
         }
     }
 }
 
 impl Functions {
-    /// Starts the component. Guests run on threads of their own; what they wait for runs on
+    /// Starts the component. Guests run on dedicated threads; their I/O and timers run on
     /// `setup.control`.
     pub fn start(setup: FunctionSetup) -> Result<Self, FunctionStartError> {
         Self::start_with(setup, |_| Ok(()))
     }
 
-    /// Starts it with more imports than the host interface has.
+    /// Like `start`, with additional imports.
     pub(super) fn start_with(
         setup: FunctionSetup,
         extend: impl Fn(&mut Linker<InstanceState>) -> wasmtime::Result<()>,
@@ -187,14 +166,19 @@ impl Functions {
     }
 }
 
-/// The engine of the warm pool, if this machine can have one.
+/// Builds the warm pool's engine, if this machine supports it.
 fn warm_engine(instances: usize) -> Option<Engine> {
     if !engine::has_warm() {
-        tracing::warn!("instances start slower: a warm pool needs PAGEMAP_SCAN, of Linux 6.7");
+        tracing::warn!(
+            "the warm pool requires PAGEMAP_SCAN (Linux 6.7); instances will start more slowly"
+        );
         return None;
     }
     let built = engine::build(PoolKind::Warm, instances.min(engine::WARM_SLOTS));
-    built.inspect_err(|error| tracing::warn!(%error, "instances start slower: no warm pool")).ok()
+    if let Err(error) = &built {
+        tracing::warn!(%error, "failed to create the warm pool; instances will start more slowly");
+    }
+    built.ok()
 }
 
 fn worker_count(options: &FunctionOptions) -> usize {
@@ -210,7 +194,7 @@ fn instance_count(options: &FunctionOptions) -> usize {
         tracing::warn!(
             wanted = options.instances,
             instances,
-            "vm.max_map_count allows fewer instances; raise it with sysctl"
+            "vm.max_map_count allows fewer instances than configured; raise it with sysctl"
         );
     }
     instances
@@ -237,13 +221,13 @@ fn compilers(workers: usize) -> Result<rayon::ThreadPool, rayon::ThreadPoolBuild
         .thread_name(|n| format!("faasm-compile-{n}"))
         .stack_size(COMPILER_STACK)
         .start_handler(|_| give_way(COMPILER_NICE))
-        .panic_handler(|_| tracing::error!("a compiler thread failed on a module"))
+        .panic_handler(|_| tracing::error!("a compiler thread panicked"))
         .build()
 }
 
-/// Lowers the priority of this thread; one that cannot keeps the priority it has.
+/// Lowers this thread's priority. A failure is only logged.
 fn give_way(nice: i32) {
     if let Err(error) = rustix::process::setpriority_process(None, nice) {
-        tracing::warn!(%error, "a thread could not lower its priority");
+        tracing::warn!(%error, "failed to lower a thread's priority");
     }
 }

@@ -1,4 +1,4 @@
-//! What the host knows of the instance that runs a call: the data of its store.
+//! The host's data for one instance, which is kept in its wasmtime store.
 
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -31,47 +31,46 @@ use crate::instance::host::wasi::WasiState;
 use crate::quota::MappingPermit;
 use crate::wire::function::{FunctionLimits, FunctionSettings};
 
-/// The data of one instance's store. Like the guard of a lock it leads to the [`CallResources`]: without threads
-/// always, and else within a host call, between [`InstanceState::hold`] and [`InstanceState::release`].
+/// The data of one instance's store. It dereferences to the [`CallResources`], like a lock guard.
+/// Without threads the resources are always available; with threads, only between
+/// [`InstanceState::acquire_resources`] and [`InstanceState::release_resources`] in a host call.
 pub struct InstanceState {
-    /// Chaining and slot accounting.
+    /// Chaining and run permit accounting.
     pub host: Arc<dyn CallHost>,
-    /// Its function, arguments and input.
     pub call: Arc<CallDescription>,
-    /// How long it ran.
     pub control: Arc<CallControl>,
-    /// The function's limits.
     pub limits: FunctionLimits,
-    /// The instance's memory, once it is instantiated, unless threads share it.
+    /// The instance's memory; `None` before instantiation, or if threads share the memory.
     pub memory: Option<Memory>,
-    /// What it loaded while it runs.
     pub libraries: LoadedLibraries,
-    /// How many calls back into the guest there are, each within the one before.
+    /// The current nesting depth of callbacks into the guest.
     pub callbacks: u32,
-    /// With threads, the mappings of the stacks that those have needed.
+    /// With threads, the permits for the stacks that callbacks have needed.
     pub(super) callback_stacks: Vec<MappingPermit>,
-    /// Its clocks, once they were read.
+    /// Initialized on first use.
     pub clock: OnceLock<UserClock>,
-    /// The runtime that it runs on; the current one is that of its timers.
+    /// The guest runtime. `Handle::current` returns the control runtime instead, for its timers.
     pub workers: Handle,
-    /// The control runtime, on which its host calls spawn tasks.
+    /// The runtime on which host calls spawn tasks.
     pub control_runtime: Handle,
-    /// Which thread it is, if its module has threads.
+    /// Set if the module uses threads.
     pub thread: Option<GuestThread>,
     resources: Option<Box<CallResources>>,
-    /// Ranks of its job on this node; 1 for a function.
+    /// The number of the job's ranks on this node; 1 for an ordinary function.
     ranks_here: u32,
     pace: ComputePace,
-    /// Made when the call becomes long-running.
+    /// Created when the call becomes long-running.
     turns: Option<(Arc<LongCallPermit>, WorkerClaim)>,
     gate: Arc<LongCallTurns>,
 }
 
-/// Begins a variable of the environment among a call's arguments, which themselves never have it.
+/// Marks an entry in a call's arguments as an environment variable. A real argument never contains
+/// it.
 pub const VARIABLE: char = '\0';
 
 impl InstanceState {
-    /// For one call, which starts to run now with these files; `given`: what its job says to its environment.
+    /// Creates the state of a call that is about to start. `environment` holds the variables set by
+    /// its job.
     pub fn new(
         job: &mut FunctionJob,
         shared: &InstanceRunner,
@@ -86,7 +85,7 @@ impl InstanceState {
         let places = shared.count.windows().clone();
         let kept = if job.rank.is_some() { limits.rank_log() } else { limits.log };
         if job.rank.is_some() {
-            // Whoever follows the job reads all of it.
+            // A client that follows the job receives the whole log.
             limits.log = limits.log.max(FunctionLimits::RANK_PRINTS);
         }
         let (mpi, ranks_here) = job.rank.take().map(SeatedRank::apart).unzip();
@@ -133,7 +132,7 @@ impl InstanceState {
         }
     }
 
-    /// For another thread of the same call.
+    /// Creates the state for another thread of the same call.
     pub(super) fn sibling(&self) -> Self {
         Self {
             host: self.host.clone(),
@@ -156,8 +155,8 @@ impl InstanceState {
         }
     }
 
-    /// How many threads the function may run at once: as its job or its upload says, or else its share of the
-    /// node's workers.
+    /// The number of threads that the function may run in parallel: the value set for its job or at
+    /// upload, or else its share of the node's workers.
     pub(super) fn thread_count(&self) -> u32 {
         let of_job = self.wasi.given.iter().rev().find_map(|text| {
             text.strip_prefix(FunctionSettings::THREADS_VARIABLE)?.strip_prefix('=')?.parse().ok()
@@ -171,7 +170,7 @@ impl InstanceState {
         count.clamp(1, FunctionSettings::MAX_THREADS)
     }
 
-    /// Takes the call's resources, unless it has them; another thread may have them for a moment.
+    /// Acquires the call's resources, unless this thread already holds them.
     pub fn hold(&mut self) -> impl Future<Output = ()> {
         std::future::poll_fn(|context| {
             if let (None, Some(thread)) = (&self.resources, &self.thread) {
@@ -181,7 +180,8 @@ impl InstanceState {
         })
     }
 
-    /// Leaves them to the call's other threads, if its module has threads.
+    /// Releases the resources to the call's other threads. Does nothing if the module has no
+    /// threads.
     pub fn release(&mut self) {
         if let Some(thread) = &self.thread
             && let Some(resources) = self.resources.take()
@@ -190,7 +190,7 @@ impl InstanceState {
         }
     }
 
-    /// What it is in an MPI job, and the runtime that it runs on, if it has no threads.
+    /// The rank's MPI state and the guest runtime, if the call is a rank without threads.
     pub fn lone_rank(&mut self) -> Option<(&mut (dyn Any + Send + Sync), &Handle)> {
         let resources = self.resources.as_mut().filter(|_| self.thread.is_none())?;
         Some((resources.mpi.as_deref_mut()?, &self.workers))
@@ -201,7 +201,8 @@ impl InstanceState {
         self.call.args.iter().map(String::as_str).filter(|text| !text.starts_with(VARIABLE))
     }
 
-    /// The guest begins to wait: a long-running one gives its turn up meanwhile.
+    /// The guest is about to block. A long-running call gives up its permit and its claim on a
+    /// worker.
     pub fn begin_wait(&mut self) {
         if let Some((permit, claim)) = &mut self.turns {
             permit.release();
@@ -209,12 +210,11 @@ impl InstanceState {
         }
     }
 
-    /// The wait is over.
     pub fn end_wait(&mut self) {
         self.pace.waited();
     }
 
-    /// Adds to the log; past its limit the call is over.
+    /// Appends to the log. Exceeding the log limit terminates the call.
     pub fn write_log(&mut self, text: &[u8]) -> Result<(), GuestStop> {
         let room = self.log.room();
         self.host.wrote(text.get(..room).unwrap_or(text));
@@ -222,14 +222,14 @@ impl InstanceState {
             return Ok(());
         }
         let detail = format!(
-            "the log passed the function's limit of {} bytes; its beginning is kept; raise the \
-             limit at upload with --log",
+            "the log exceeded the function's limit of {} bytes and was truncated; raise the \
+             limit with --log when uploading",
             self.limits.log
         );
         Err(CallError::new(Errno::Limit, detail).into())
     }
 
-    /// Notes in the log how a child failed, once, if there is room.
+    /// Logs a child's failure once, if the line fits.
     pub fn note_failure(&mut self, child: u32) {
         let (Some(call), Ok(why)) = (self.host.child_id(child), self.host.error_text(child)) else {
             return;
@@ -240,7 +240,7 @@ impl InstanceState {
         }
     }
 
-    /// Adds a line of the host's to the log, if there is room.
+    /// Appends a line from the host to the log, if it fits.
     pub fn note(&mut self, line: &str) {
         if line.len() <= self.log.room() {
             self.host.wrote(line.as_bytes());
@@ -248,7 +248,7 @@ impl InstanceState {
         }
     }
 
-    /// At the end of a slice: who is next.
+    /// The epoch callback, which yields at the end of each time slice.
     pub fn slice_ended(cx: StoreContextMut<'_, Self>) -> wasmtime::Result<UpdateDeadline> {
         let mut cx = cx;
         let state = cx.data_mut();
@@ -272,13 +272,17 @@ impl Deref for InstanceState {
     type Target = CallResources;
 
     fn deref(&self) -> &CallResources {
-        self.resources.as_deref().unwrap_or_else(|| unreachable!("a host call holds them"))
+        self.resources
+            .as_deref()
+            .unwrap_or_else(|| unreachable!("a host call must hold the call's resources"))
     }
 }
 
 impl DerefMut for InstanceState {
     fn deref_mut(&mut self) -> &mut CallResources {
-        self.resources.as_deref_mut().unwrap_or_else(|| unreachable!("a host call holds them"))
+        self.resources
+            .as_deref_mut()
+            .unwrap_or_else(|| unreachable!("a host call must hold the call's resources"))
     }
 }
 

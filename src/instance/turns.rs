@@ -1,5 +1,5 @@
-//! Fairness between guests that compute: who runs long takes turns with its like, so that a start
-//! never queues behind all of them.
+//! Fairness between CPU-bound guests, as in a two-level feedback queue. Long-running calls take
+//! turns with a fixed number of permits, so that a new call never queues behind all of them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,22 +9,21 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::coop::yield_now;
 
-/// A call that used this many slices of [`TICK`](super::count::TICK) without waiting runs long.
-/// Slices, not time: one that only stood in the queue behind others must not be taken for them.
+/// A call becomes long-running after this many slices of [`TICK`](super::count::TICK) without
+/// blocking. Slices are counted instead of elapsed time, so that queueing does not count.
 const LONG: u32 = 20;
 
 /// What to do with a guest at the end of a slice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SliceVerdict {
-    /// Let the others have theirs.
+    /// Yield to other guests.
     Yield,
-    /// It has just become long-running: say so, then wait for a permit.
+    /// Report that the call has become long-running, then wait for a permit.
     BecomesLong,
-    /// Wait for a permit.
     Queue,
 }
 
-/// How long a call has been computing. Pure.
+/// Counts the time slices that a call has used since it last blocked. Pure.
 #[derive(Debug, Default)]
 pub struct ComputePace {
     slices: u32,
@@ -32,7 +31,6 @@ pub struct ComputePace {
 }
 
 impl ComputePace {
-    /// A slice ended.
     pub fn slice_ended(&mut self) -> SliceVerdict {
         self.slices = self.slices.saturating_add(1);
         if self.long {
@@ -45,26 +43,25 @@ impl ComputePace {
         }
     }
 
-    /// A wait ended.
+    /// Restarts the count after a wait. A long-running call stays long-running.
     pub fn waited(&mut self) {
         self.slices = 0;
     }
 }
 
-/// The permits of long-running calls: as many as workers, first come, first served.
+/// The permits for long-running calls: one per worker, granted in FIFO order.
 pub struct LongCallTurns {
     permits: Arc<Semaphore>,
     workers: usize,
-    /// Long-running calls that compute now, and the workers that they want.
+    /// The number of long-running calls that are not blocked, and the total of their claims.
     claimants: AtomicUsize,
     claimed: AtomicUsize,
-    /// Turns given.
+    /// The number of permits granted so far.
     #[cfg(test)]
     pub turns: std::sync::atomic::AtomicU64,
 }
 
 impl LongCallTurns {
-    /// A gate for this many workers.
     pub fn new(workers: usize) -> Arc<Self> {
         Arc::new(Self {
             permits: Arc::new(Semaphore::new(workers)),
@@ -76,13 +73,12 @@ impl LongCallTurns {
         })
     }
 
-    /// How many workers there are.
     pub fn workers(&self) -> usize {
         self.workers
     }
 
-    /// Whether a call with this claim may use so many workers: one always, those that no long-running call wants,
-    /// and as many as each of those could have.
+    /// Whether a call with the claim `own` may use `requested` workers. It may always use one, any
+    /// that other long-running calls do not claim, or an equal share of all workers.
     pub fn allows(&self, own: Option<&WorkerClaim>, wanted: usize) -> bool {
         let own = own.map_or(0, |claim| claim.workers);
         let claimed = self.claimed.load(Ordering::Relaxed).saturating_sub(own);
@@ -91,21 +87,20 @@ impl LongCallTurns {
     }
 }
 
-/// How many workers a long-running call wants now.
+/// The number of workers that a long-running call currently wants.
 pub struct WorkerClaim {
     gate: Arc<LongCallTurns>,
     workers: usize,
 }
 
 impl WorkerClaim {
-    /// For so many.
     pub fn new(gate: Arc<LongCallTurns>, workers: usize) -> Self {
         let mut claim = Self { gate, workers: 0 };
         claim.set(workers);
         claim
     }
 
-    /// So many from now on; 0 while the call waits.
+    /// Updates the claim, which is 0 while the call is blocked.
     pub fn set(&mut self, workers: usize) {
         let before = std::mem::replace(&mut self.workers, workers);
         if before != workers {
@@ -122,23 +117,23 @@ impl Drop for WorkerClaim {
     }
 }
 
-/// The permit of one call, while it holds one.
+/// Holds a long-running call's permit, when it has one.
 #[derive(Default)]
 pub struct LongCallPermit {
     held: Mutex<Option<OwnedSemaphorePermit>>,
 }
 
 impl LongCallPermit {
-    /// Gives it back: the call waits, or its slice ended.
+    /// Releases the permit, when the call blocks or its slice ends.
     pub fn release(&self) {
         self.held.lock().take();
     }
 
-    /// Lets the others run, gives it back, and takes the next one that is free. Dropping the
-    /// future leaves the queue.
+    /// Yields, releases the permit and waits for the next free one. Dropping the future leaves the
+    /// queue.
     pub async fn next(self: Arc<Self>, gate: Arc<LongCallTurns>) {
-        // In this order: the one who gets the permit runs at once, before all that this worker
-        // has queued, so they must have had their turn.
+        // Yield first: the task that receives the permit runs ahead of everything queued on this
+        // worker, so the queued tasks must have had their turn.
         yield_now().await;
         self.release();
         // The semaphore is never closed.

@@ -1,4 +1,5 @@
-//! The windows of values that an instance has mapped, and the pointers that it got to them.
+//! Tracks the windows of values that an instance has mapped, and the pointers into them that the
+//! guest holds.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -8,32 +9,36 @@ use crate::id::{CallId, Name};
 use crate::quota::{MappingPermit, MappingQuota};
 use crate::state::access::{StateHost, StateSpace, ValueCopy, ValuePart};
 
-/// Most windows of one instance: each takes mappings of the process, which the kernel limits.
+/// The limit per instance. Each window uses some of the process's mappings, which the kernel
+/// limits.
 const MAX_WINDOWS: usize = 1_024;
-/// Most pointers remembered for a window; one with more stays mapped until the call ends.
+/// The most pointers tracked per window. A window with more stays mapped until the call completes.
 const MAX_POINTERS: usize = 4_096;
 
-/// Most parts of a window that are remembered as brought; others are looked up in the copy.
+/// The most ranges per window that are remembered as fetched. Others are looked up in the cached
+/// value.
 const MAX_FILLED: usize = 32;
 
-/// A window of a value, mapped.
+/// A mapped window of a value.
 struct ValueView {
     value: Arc<dyn ValueCopy>,
-    /// In whole wasm pages.
+    /// Aligned to WebAssembly pages.
     window: ValuePart,
     address: u32,
-    /// Those handed out and not released, with the thread that got them and the lengths of their parts.
+    /// The unreleased pointers, as address, thread and length.
     pointers: BTreeSet<(u32, u32, u64)>,
-    /// Too many pointers were handed out to remember them.
+    /// Set when there were too many pointers to track, so that the window is never unmapped.
     stays: bool,
-    /// Parts that were brought, as long as the copy has this epoch.
+    /// The ranges that have been fetched. They are valid until the cached value's invalidation
+    /// count changes.
     filled: Vec<ValuePart>,
     epoch: u64,
 }
 
-/// What the instance has of the state.
+/// An instance's access to the state, and its mapped windows.
 pub struct ValueViews {
-    /// The thread that asks: what one gives back stays mapped for others that got the same pointer.
+    /// The calling thread. A window that one thread releases stays mapped for others that hold the
+    /// same pointer.
     pub thread: u32,
     space: Option<Arc<dyn StateSpace>>,
     call: CallId,
@@ -45,7 +50,6 @@ pub struct ValueViews {
 }
 
 impl ValueViews {
-    /// Of an instance that used none yet.
     pub fn new(
         space: Option<Arc<dyn StateSpace>>,
         call: CallId,
@@ -56,7 +60,8 @@ impl ValueViews {
         Self { thread: 0, space, call, user, host: None, by_key, windows: 0, places }
     }
 
-    /// The call's view of the state; `FAASM_ENOSYS` where there is none.
+    /// Opens the call's access to the state on first use. Fails with `FAASM_ENOSYS` if state is
+    /// unavailable.
     pub fn host(&mut self) -> Result<&Arc<dyn StateHost>, Errno> {
         if self.host.is_none() {
             let space = self.space.as_ref().ok_or(Errno::NoSys)?;
@@ -65,9 +70,9 @@ impl ValueViews {
         self.host.as_ref().ok_or(Errno::NoSys)
     }
 
-    /// A pointer to a part of a value (all of it for `None`) that needs nothing to be done: it is
-    /// mapped, the copy is still the value's, and no lock of the cluster makes a difference. With
-    /// it the value's length.
+    /// The fast path: returns a pointer to `part` (or to the whole value) and the value's size. It
+    /// applies if the range is mapped and fetched, the cached value is current, and the call holds
+    /// no global lock.
     pub fn find(&mut self, key: &str, part: Option<ValuePart>) -> Option<(u32, u64)> {
         if !self.host.as_ref()?.is_plain() {
             return None;
@@ -80,8 +85,8 @@ impl ValueViews {
         Some((view.pointer(part, self.thread)?.0, size))
     }
 
-    /// A pointer into a window that is mapped already, of this very copy; and whether it was not given
-    /// before for this part.
+    /// Returns a pointer into an existing window of this cached value, and whether the pointer is
+    /// new for this range.
     pub fn pointer(
         &mut self,
         key: &str,
@@ -92,7 +97,7 @@ impl ValueViews {
         self.view(key, value, part)?.pointer(part, thread)
     }
 
-    /// The same, now that the part was brought.
+    /// Marks `part` as fetched and returns a pointer to it.
     pub fn mapped(&mut self, key: &str, value: &dyn ValueCopy, part: ValuePart) -> Option<u32> {
         let thread = self.thread;
         let view = self.view(key, value, part)?;
@@ -112,12 +117,13 @@ impl ValueViews {
         self.by_key.get_mut(key)?.iter_mut().rev().find(same)
     }
 
-    /// A place for one more window; `None` when this call has as many as it may, or its user.
+    /// Reserves the mappings for another window. Returns `None` if the call or its user is at the
+    /// limit.
     pub fn place(&self) -> Option<MappingPermit> {
         (self.windows < MAX_WINDOWS).then(|| self.places.take(self.user.as_str())).flatten()
     }
 
-    /// Notes a window; gives the pointer to a part of it.
+    /// Registers a new window and returns a pointer to `part` within it.
     pub fn add(
         &mut self,
         key: &str,
@@ -134,8 +140,8 @@ impl ValueViews {
         pointer
     }
 
-    /// Gives a pointer back: the address of the region to un-map, if it was the last one to it.
-    /// `FAASM_EINVAL` when it is none.
+    /// Releases a pointer. If it was the last one into its window, returns the address to unmap.
+    /// Fails with `FAASM_EINVAL` for an unknown pointer.
     pub fn release(&mut self, pointer: u32) -> Result<Option<u32>, Errno> {
         let thread = self.thread;
         let found = self.by_key.iter_mut().find_map(|(key, views)| {
@@ -149,8 +155,8 @@ impl ValueViews {
             Some((key.clone(), at, given))
         });
         let (key, at, given) = found.ok_or(Errno::Inval)?;
-        let views = self.by_key.get_mut(&key).ok_or(Errno::Inval)?;
-        let view = views.get_mut(at).ok_or(Errno::Inval)?;
+        let views = self.by_key.get_mut(&key).expect("the key was found above");
+        let view = &mut views[at];
         view.pointers.remove(&given);
         if !view.pointers.is_empty() || view.stays {
             return Ok(None);
@@ -172,7 +178,7 @@ impl ValueView {
             && self.filled.iter().any(|filled| contains(*filled, part))
     }
 
-    /// Notes that a part was brought.
+    /// Marks `part` as fetched.
     fn fill(&mut self, part: ValuePart) {
         let epoch = self.value.epoch();
         if std::mem::replace(&mut self.epoch, epoch) != epoch {
@@ -186,7 +192,7 @@ impl ValueView {
         }
     }
 
-    /// A pointer to a part, and whether it is new.
+    /// Returns a pointer to `part`, and whether it is new.
     fn pointer(&mut self, part: ValuePart, thread: u32) -> Option<(u32, bool)> {
         let delta = u32::try_from(part.off - self.window.off).ok()?;
         let pointer = self.address.checked_add(delta)?;

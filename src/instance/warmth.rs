@@ -1,4 +1,5 @@
-//! Which programs may run in the warm pool: those whose memory can be cleaned whatever becomes of them. Pure.
+//! Decides which programs may run in the warm pool: those whose memory the host can clean however
+//! they terminate. Pure.
 
 use wasmparser::{
     DataKind, ExternalKind, Operator, Parser, Payload, Result, TypeRef, Validator, WasmFeatures,
@@ -6,24 +7,24 @@ use wasmparser::{
 
 use super::engine::WARM_TABLE;
 
-/// Data is mapped into a memory, instead of written to it, if there is less than this between its first and its last
-/// byte; or if it fills half of that.
+/// wasmtime maps a module's data into memory, instead of copying it, if the data spans less than
+/// this or fills more than half of its span.
 const MAPPED_DATA: u64 = 16 << 20;
-/// A page of WebAssembly, in bytes.
 const PAGE: u64 = 64 << 10;
 
-/// Whether a program may run there. It must
-/// - begin with data that is mapped and without a function that runs before there is an instance, since nobody could
-///   clean the memory of one that is given up half-made;
-/// - show its memory to the host;
-/// - have a small function table, which is cleared by writing;
-/// - neither throw exceptions nor load libraries, which may: those are kept in a memory that is out of reach.
+/// Whether a program may run in the warm pool. It must:
+/// - have mapped data and no start function, because the host cannot clean the memory of an
+///   instance that is abandoned during instantiation;
+/// - export its memory;
+/// - have a small function table, which is cleared by overwriting it;
+/// - not throw exceptions, or load libraries (which might), because exceptions are stored in a heap
+///   that the host cannot reach.
 pub fn stays_clean(program: &[u8]) -> bool {
     let fits = ProgramParts::of(program).is_ok_and(|parts| parts.is_some_and(|parts| parts.fit()));
     fits && Validator::new_with_features(without_heap()).validate_all(program).is_ok()
 }
 
-/// WebAssembly without what the host would need a heap for.
+/// The WebAssembly features that do not need a GC heap.
 fn without_heap() -> WasmFeatures {
     let with_heap = WasmFeatures::GC_TYPES
         | WasmFeatures::GC
@@ -32,17 +33,16 @@ fn without_heap() -> WasmFeatures {
     WasmFeatures::default().difference(with_heap)
 }
 
-/// What a program says of its memory.
 #[derive(Default)]
 struct ProgramParts {
     memory: Option<u64>,
     exported: bool,
-    /// Where its data begins and ends, and how much it is.
+    /// The start, end and total size of the data segments.
     data: Option<(u64, u64, u64)>,
 }
 
 impl ProgramParts {
-    /// `None` if it has something that does not fit in any case.
+    /// Returns `None` if the program has a construct that rules out the warm pool.
     fn of(program: &[u8]) -> Result<Option<Self>> {
         let mut parts = Self::default();
         for payload in Parser::new(0).parse_all(program) {

@@ -1,4 +1,5 @@
-//! One instance: made for one call or one of its threads, gone with the call.
+//! One wasmtime instance, which is created for a call or one of its threads and dropped with the
+//! call.
 
 use std::sync::Arc;
 
@@ -18,19 +19,19 @@ use crate::coop::yield_now;
 use crate::errno::{CallError, Errno};
 use crate::wire::calls::CallEntry;
 
-/// A store with its instance. Dropping it takes everything down in the order that keeps the slot
-/// clean: copies end, regions are un-mapped, the memory is cleaned, then it goes back to the pool.
+/// A store and its instance. Dropping it keeps the pool slot clean by working in this order: finish
+/// copies by other threads, unmap regions, clean the memory, and return it to the pool.
 pub struct WasmInstance {
     module: Arc<ReadyModule>,
     store: Store<InstanceState>,
-    /// Its slot of the warm pool, free once the store is gone.
+    /// The permit for a slot of the warm pool. It is released after the store is dropped.
     _warm: Option<OwnedSemaphorePermit>,
-    /// The memory and the resources are then not its own.
+    /// A thread does not own the memory or the call's resources.
     is_thread: bool,
 }
 
 impl WasmInstance {
-    /// A store without an instance yet.
+    /// Creates the store, without instantiating the module.
     pub fn new(
         module: Arc<ReadyModule>,
         warm: Option<OwnedSemaphorePermit>,
@@ -43,7 +44,7 @@ impl WasmInstance {
         Self { module, store, _warm: warm, is_thread: false }
     }
 
-    /// The same for a module with threads. Its lane decides who is next after a slice.
+    /// Creates the store for one thread. Its lane decides what runs after each time slice.
     pub fn for_thread(module: Arc<ReadyModule>, state: InstanceState) -> Self {
         let mut store = Store::new(module.module.engine(), state);
         store.limiter_async(|state| state);
@@ -52,14 +53,13 @@ impl WasmInstance {
         Self { module, store, _warm: None, is_thread: true }
     }
 
-    /// It is this thread from now on.
     pub fn becomes(&mut self, thread: GuestThread) {
         let state = self.store.data_mut();
         state.thread = Some(thread);
         state.release();
     }
 
-    /// Makes the instance of a thread, unless it has one from an earlier thread.
+    /// Instantiates the module for a thread, or reuses the instance of an earlier thread.
     pub async fn instantiate_thread(&mut self) -> wasmtime::Result<Instance> {
         self.store.set_epoch_deadline(1);
         let state = self.store.data();
@@ -69,7 +69,7 @@ impl WasmInstance {
         let (ModuleImports::Threaded(linker, _), Some(thread)) =
             (&self.module.imports, &state.thread)
         else {
-            return Err(refuse(Errno::Failed, "the module has no threads".into()));
+            return Err(refuse(Errno::Failed, "the module does not use threads".into()));
         };
         let memory = Extern::SharedMemory(thread.group.memory.clone());
         let imports = self.module.module.imports().map(|import| match import.ty().memory() {
@@ -78,17 +78,17 @@ impl WasmInstance {
         });
         let imports = imports.collect::<wasmtime::Result<Vec<_>>>()?;
         let made = Instance::new_async(&mut self.store, &self.module.module, &imports).await;
-        // Whatever it is, it ends the call: this store is of no use for another thread.
+        // Any failure terminates the call, because this store cannot be reused for another thread.
         let instance =
             made.map_err(|error| match error.is::<Trap>() || error.is::<GuestStop>() {
                 true => error,
-                false => refuse(Errno::Failed, format!("a thread could not begin: {error:#}")),
+                false => refuse(Errno::Failed, format!("failed to start a thread: {error:#}")),
             })?;
         self.store.data_mut().libraries.program = Some(instance);
         Ok(instance)
     }
 
-    /// Runs a thread other than the first. After that it may become another one.
+    /// Runs a spawned thread. Afterwards the instance can be reused for another thread.
     pub async fn run_thread(&mut self, id: u32, argument: i32) -> wasmtime::Result<()> {
         let instance = self.instantiate_thread().await?;
         let start = self.module.exports.thread_start.ok_or_else(|| {
@@ -96,20 +96,23 @@ impl WasmInstance {
         })?;
         let start = self.function(instance, &start)?;
         let ended = self.call::<(u32, i32), ()>(start, (id, argument)).await;
-        // It may have ended within a host call that called it back.
+        // The thread may have exited inside a callback from a host call.
         let state = self.store.data_mut();
         state.release();
         (state.thread, state.callbacks) = (None, 0);
         ended
     }
 
-    /// Makes the instance. A future that is dropped leaves it half-made.
+    /// Instantiates the module. Dropping the future leaves the instance partly initialized.
     pub async fn instantiate(&mut self) -> Result<Instance, CallError> {
         let pre = match &self.module.imports {
             ModuleImports::Plain(pre) => pre,
             ModuleImports::Unknown(error) => return Err(error.clone()),
             ModuleImports::Threaded(..) => {
-                return Err(CallError::new(Errno::Failed, "the module has threads"));
+                return Err(CallError::new(
+                    Errno::Failed,
+                    "a module with threads cannot run as a single instance",
+                ));
             }
         };
         let made = pre.instantiate_async(&mut self.store).await;
@@ -122,7 +125,7 @@ impl WasmInstance {
         Ok(instance)
     }
 
-    /// Runs it to the call's result.
+    /// Runs the instance and returns the call's result.
     pub async fn run(
         &mut self,
         module: &ReadyModule,
@@ -135,7 +138,7 @@ impl WasmInstance {
         }
     }
 
-    /// Runs the call's first or only thread; gives its exit code.
+    /// Runs the call's main thread and returns its exit code.
     pub async fn enter(
         &mut self,
         module: &ReadyModule,
@@ -154,8 +157,9 @@ impl WasmInstance {
         }
     }
 
-    /// Whether the stack that C keeps in the instance's memory overflowed. The linker puts it at
-    /// the memory's start, so that its pointer then wraps below 0, past the end of the memory.
+    /// Whether the C stack in guest memory overflowed. The linker puts the stack at the start of
+    /// the memory, so on overflow the stack pointer wraps below 0 and points past the end of the
+    /// memory.
     fn c_stack_overflowed(&mut self, error: &wasmtime::Error, instance: Instance) -> bool {
         if !matches!(error.downcast_ref::<Trap>(), Some(Trap::MemoryOutOfBounds)) {
             return false;
@@ -168,12 +172,11 @@ impl WasmInstance {
         pointer.get(&mut self.store).i32().unwrap_or(0).cast_unsigned() as usize > size
     }
 
-    /// What is left of it.
     pub fn take_left(&mut self) -> LeftByInstance {
         self.store.data_mut().take_left()
     }
 
-    /// Bytes of memory that the end of this instance may have to clear.
+    /// Bytes of memory that dropping this instance may have to clear.
     pub fn memory(&self) -> u64 {
         self.store.data().growth.private()
     }
@@ -182,7 +185,7 @@ impl WasmInstance {
         match stopped(error, self.store.data().growth.refused()) {
             Err(error) => error,
             Ok(code) => {
-                let detail = format!("it ended with {code} before it began");
+                let detail = format!("the function exited with code {code} during instantiation");
                 CallError::new(Errno::Failed, detail)
             }
         }
@@ -198,7 +201,7 @@ impl WasmInstance {
         let Some(main) = &exports.main else {
             return Err(refuse(
                 Errno::Failed,
-                "the module exports neither `_start` nor `main`: link it as a command".into(),
+                "the module exports neither `_start` nor `main`; link it as a command".into(),
             ));
         };
         self.construct(module, instance).await?;
@@ -206,7 +209,7 @@ impl WasmInstance {
         let code = if main.typed::<(), i32>(&self.store).is_ok() {
             self.call::<(), i32>(main, ()).await?
         } else {
-            // Without a `_start` there is nobody to build argv.
+            // Without `_start`, nothing builds argv.
             self.call::<(i32, i32), i32>(main, (0, 0)).await?
         };
         self.flush(module, instance).await?;
@@ -253,7 +256,7 @@ impl WasmInstance {
         };
         match entry.typed::<(), i32>(&self.store) {
             Ok(_) => Ok(entry),
-            Err(_) => Err(invalid("is no function of type int (*)(void)")),
+            Err(_) => Err(invalid("is not a function of type int (*)(void)")),
         }
     }
 
@@ -272,7 +275,7 @@ impl WasmInstance {
         self.call::<(), ()>(constructors, ()).await
     }
 
-    /// Has the guest's libc write what it still buffers to the log.
+    /// Flushes the guest's stdio buffers to the log.
     async fn flush(&mut self, module: &ReadyModule, instance: Instance) -> wasmtime::Result<()> {
         let Some(flush) = &module.exports.flush else { return Ok(()) };
         let flush = self.function(instance, flush)?;
@@ -284,9 +287,9 @@ impl WasmInstance {
 
     fn function(&mut self, instance: Instance, export: &ModuleExport) -> wasmtime::Result<Func> {
         let found = instance.get_module_export(&mut self.store, export);
-        found.and_then(|export| export.into_func()).ok_or_else(|| {
-            refuse(Errno::Failed, "an exported function of the module is none".into())
-        })
+        found
+            .and_then(|export| export.into_func())
+            .ok_or_else(|| refuse(Errno::Failed, "the module's export is not a function".into()))
     }
 
     async fn call<P, R>(&mut self, function: Func, params: P) -> wasmtime::Result<R>
@@ -295,7 +298,7 @@ impl WasmInstance {
         R: WasmResults + Sync,
     {
         let function = function.typed::<P, R>(&self.store).map_err(|error| {
-            refuse(Errno::Failed, format!("the module's entry has another type: {error}"))
+            refuse(Errno::Failed, format!("the module's entry point has the wrong type: {error}"))
         })?;
         function.call_async(&mut self.store, params).await
     }
@@ -310,8 +313,8 @@ impl Drop for WasmInstance {
         state.leave_memory();
         let (Some(memory), Some(first)) = (state.memory, &self.module.first) else { return };
         if let Err(error) = cleaning::clean(memory.data_mut(&mut self.store), first) {
-            // Going on would show one user's memory to another.
-            tracing::error!(%error, "the memory of an instance could not be cleaned");
+            // Continuing would expose one user's memory to another.
+            tracing::error!(%error, "failed to clean an instance's memory; aborting");
             std::process::abort();
         }
     }

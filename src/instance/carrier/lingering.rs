@@ -1,4 +1,5 @@
-//! The worker that lingers: one at a time, for a short while, and only as long as that has paid.
+//! Busy-polling by an idle worker. At most one worker polls at a time, briefly, and only while
+//! polling has recently succeeded.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,28 +10,27 @@ use parking_lot::Mutex;
 use super::turn::GuestRun;
 use crate::busy_poll::{BusyPoll, PollBackoff, YIELD_INTERVAL};
 
-/// Reads the network on this thread until the time, or until the function says that it is done;
-/// returns whether it did.
+/// Reads the network on this thread until the deadline or until the callback returns `true`.
+/// Returns whether the callback did.
 pub type ReceiveUntil = Box<dyn Fn(Instant, &mut dyn FnMut() -> bool) -> bool + Send + Sync>;
 
-/// The place of the worker that lingers.
 #[derive(Default)]
 pub struct IdleLookout {
     receive: OnceLock<ReceiveUntil>,
     backoff: PollBackoff,
     manned: Mutex<()>,
-    /// Whether it looks at this moment; cleared under the lock of `given`.
+    /// Whether a worker is polling and can accept a guest. It is cleared under the `handoff` lock.
     takes: AtomicBool,
     given: Mutex<Option<GuestRun>>,
 }
 
 impl IdleLookout {
-    /// Says how the network is read. The first way stays.
+    /// Only the first call has an effect.
     pub fn receive_by(&self, receive: ReceiveUntil) {
         self.receive.get_or_init(|| receive);
     }
 
-    /// Gives a guest to the worker that lingers, if one does.
+    /// Hands a guest to the polling worker, or returns it if there is none.
     pub fn give(&self, guest: GuestRun) -> Result<(), GuestRun> {
         if !self.takes.load(Ordering::Relaxed) {
             return Err(guest);
@@ -43,8 +43,9 @@ impl IdleLookout {
         Ok(())
     }
 
-    /// Lingers until `has_work` says so or a guest is given, if that is worth it. It was not when
-    /// `others_wait` ends it: then the node is busy, and has better uses for the core.
+    /// Busy-polls until `has_work` returns `true` or a guest is handed over, unless the backoff
+    /// says not to. A poll that `is_contended` interrupts counts as a miss, because a busy node has
+    /// better uses for the core.
     pub fn linger(
         &self,
         has_work: impl Fn() -> bool,
@@ -60,7 +61,7 @@ impl IdleLookout {
             if given.is_some() || is_over() {
                 break;
             }
-            // Meanwhile others read the network and take guests.
+            // During the yield, other threads read the network and accept guests.
             std::thread::yield_now();
             now = Instant::now();
         }

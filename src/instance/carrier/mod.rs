@@ -1,17 +1,18 @@
-//! What a worker does next when its guest waits or ends. tokio would wake another worker after three
-//! tasks in a row and after each sleep, which takes longer than a short call. So the task that
-//! *carries* a guest goes on by itself for a while:
+//! The run-next executor, which decides what a worker does when its guest blocks or completes. It
+//! is similar to Go's `runnext` and tokio's LIFO slot. tokio alone would wake another worker after
+//! three consecutive tasks and after every sleep, which takes longer than a short call. The task
+//! that runs a guest therefore continues by itself for a while:
 //!
-//! 1. It runs the one call that its guest has just started. If that waits or computes for long, it
-//!    gets an actor of its own.
-//! 2. While no other guest waits for a worker, it *lingers*: it reads the network, and takes the
-//!    next call, whichever thread starts that.
+//! 1. It runs the call that its guest has just chained. If that call blocks or yields, it moves to
+//!    its own actor.
+//! 2. While no other guest is waiting for a worker, it busy-polls: it reads the network and accepts
+//!    the next call, whichever thread starts it.
 //!
-//! | file | job |
+//! | file | responsibility |
 //! |---|---|
-//! | `turn` | what a guest has started and woken on this thread |
-//! | `waker` | whether a guest was woken, and how many wait for a worker |
-//! | `lingering` | the one worker that lingers |
+//! | `queue` | the guests that were started or woken on this thread |
+//! | `waker` | whether a guest was woken, and how many are waiting for a worker |
+//! | `poller` | the one worker that busy-polls |
 
 mod lingering;
 #[cfg(test)]
@@ -33,35 +34,38 @@ pub use turn::{CarriedGuests, GuestRun, do_not_linger, offer_woken, others_wait}
 use turn::{GuestQueue, WorkerTurn, runs_to_end};
 use waker::GuestWaker;
 
-/// How long a task goes on by itself, and how long while other guests wait for a worker.
+/// How long a task may continue without returning to tokio, normally and while other guests are
+/// waiting for a worker.
 const SLICE: Duration = Duration::from_millis(20);
 const SLICE_AMONG_OTHERS: Duration = Duration::from_micros(100);
 
-/// What the tasks that carry guests share.
+/// The state shared by all tasks that run guests.
 pub struct GuestCarriers {
     queue: Arc<GuestQueue>,
     lookout: IdleLookout,
 }
 
 impl GuestCarriers {
-    /// `assign` has a task of `workers` [carry](Self::carry) guests.
+    /// `assign` must make a task on `workers` [run](Self::run) the guests.
     pub fn new(workers: Handle, assign: Box<dyn Fn(CarriedGuests) + Send + Sync>) -> Arc<Self> {
         Arc::new(Self { queue: GuestQueue::new(workers, assign), lookout: IdleLookout::default() })
     }
 
-    /// Says how a worker that lingers reads the network. The first way stays.
+    /// Sets the function with which an idle worker polls the network. Only the first call has an
+    /// effect.
     pub fn receive_by(&self, receive: ReceiveUntil) {
         self.lookout.receive_by(receive);
     }
 
-    /// Has a guest run: next on this worker, on the one that lingers, or on any. Never waits.
+    /// Schedules a guest without blocking: next on this worker, on the busy-polling worker, or else
+    /// on any worker.
     pub fn start(&self, guest: GuestRun) {
         if let Err(guest) = self.queue.keep_here(guest).or_else(|guest| self.lookout.give(guest)) {
             self.queue.assign(guest, None);
         }
     }
 
-    /// The same for a guest that is to run beside the one here, which goes on.
+    /// Schedules a guest on another worker, so that it runs in parallel with the current one.
     pub fn start_beside(&self, guest: GuestRun) {
         if let Err(guest) = self.lookout.give(guest) {
             self.queue.assign(guest, None);
@@ -69,16 +73,18 @@ impl GuestCarriers {
         }
     }
 
-    /// Runs guests until the first of them has ended, and those that follow it here.
+    /// Runs guests on the current task until the first one, and those that follow it here, have
+    /// completed.
     pub async fn carry(&self, guests: CarriedGuests) {
         let (guest, mut chained) = guests.into_parts();
         let mut carrier = GuestCarrier::new(self, guest);
-        // It has slices of its own. tokio's budget would keep a guest from what is ready for it.
+        // The executor has its own time slices. tokio's budget would withhold ready events from a
+        // guest.
         unconstrained(poll_fn(|cx| carrier.poll(cx.waker(), chained.take()))).await;
     }
 }
 
-/// One task.
+/// The state of one task that runs guests.
 struct GuestCarrier<'a> {
     all: &'a GuestCarriers,
     guest: Option<GuestRun>,
@@ -101,7 +107,7 @@ impl<'a> GuestCarrier<'a> {
         };
         loop {
             let goes_on = match self.poll_guest() {
-                // It gives way, if there is anybody.
+                // The guest yielded. Poll it again unless others are waiting.
                 true => !others_wait(),
                 false => self.find_work(&turn, &has_time),
             };
@@ -117,7 +123,7 @@ impl<'a> GuestCarrier<'a> {
         Poll::Pending
     }
 
-    /// Returns whether it was woken meanwhile.
+    /// Returns whether the guest was woken during the poll.
     fn poll_guest(&mut self) -> bool {
         self.woken.arrive();
         let mut cx = Context::from_waker(&self.waker);
@@ -155,7 +161,7 @@ impl<'a> GuestCarrier<'a> {
         }
     }
 
-    /// Returns whether work has come for this task.
+    /// Returns whether work arrived for this task.
     fn linger(&self, turn: &WorkerTurn) -> bool {
         let has_work = || self.is_woken() || turn.has_next();
         let queue_waits = || self.all.queue.has_waiting();

@@ -1,4 +1,5 @@
-//! Guests are plain futures here, and each that is assigned gets a task of tokio.
+//! Tests of the run-next executor. Guests are plain futures, and each assigned guest gets a tokio
+//! task.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{OnceLock, Weak, mpsc};
@@ -61,7 +62,7 @@ fn short_calls_that_are_awaited_at_once_need_no_task() {
             assert_eq!(chain(&all, async move { call }).await, Ok(call));
         }
     });
-    // Those at the end of a slice do.
+    // Only calls at the end of a slice get a task.
     assert!(fixture.assigned.load(Ordering::SeqCst) < CALLS / 2);
 }
 
@@ -101,11 +102,11 @@ fn a_call_that_waits_or_panics_does_not_hold_up_its_caller() {
         asked.await.unwrap();
         answer.send(7).unwrap();
         assert_eq!(waits.await, Ok(7));
-        assert!(chain::<()>(&all, async { panic!("as a bug would") }).await.is_err());
+        assert!(chain::<()>(&all, async { panic!("simulated bug") }).await.is_err());
     });
     let until = Instant::now() + PATIENCE;
     while fixture.carriers.queue.has_waiting() {
-        assert!(Instant::now() < until, "a guest that has ended still counts");
+        assert!(Instant::now() < until, "a completed guest is still counted as waiting");
         std::thread::yield_now();
     }
 }

@@ -1,5 +1,5 @@
-//! What happens on a worker while a task carries guests: the call that is kept to run next, and
-//! whether a guest was put where tokio runs it next. No other worker finds either of them.
+//! A worker's thread-local state while a task runs guests on it: the call that runs next, and
+//! whether a guest was put in tokio's LIFO slot. Other workers can steal neither.
 
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -10,28 +10,28 @@ use std::task::{Context, Waker};
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 
-/// A guest from its start to its outcome.
+/// A guest's execution, from its start to the delivery of its outcome.
 pub type GuestRun = BoxFuture<'static, ()>;
 
 thread_local! {
-    /// The queue of the task that runs here.
+    /// The queue of the task that is running on this thread.
     static QUEUE: RefCell<Option<Arc<GuestQueue>>> = const { RefCell::new(None) };
     static NEXT: RefCell<Option<GuestRun>> = const { RefCell::new(None) };
-    /// Whether a guest was woken or assigned here, and not offered since.
-    static WOKE: Cell<bool> = const { Cell::new(false) };
-    /// Whether the guest here wants its task to sleep at once.
-    static SLEEPS: Cell<bool> = const { Cell::new(false) };
+    /// Whether a guest was woken or assigned on this thread since the last `offer`.
+    static HAS_WOKEN: Cell<bool> = const { Cell::new(false) };
+    /// Whether the current guest asked its task not to busy-poll.
+    static SKIP_BUSY_POLL: Cell<bool> = const { Cell::new(false) };
 }
 
-/// The guests that wait for a worker.
+/// Counts the guests that are waiting for a worker, and assigns them to tasks.
 pub struct GuestQueue {
     workers: Handle,
     assign: Box<dyn Fn(CarriedGuests) + Send + Sync>,
-    /// A guest may be counted out just before it is counted in.
+    /// Signed, because a decrement can overtake the corresponding increment.
     waiting: AtomicIsize,
 }
 
-/// A guest on its way to a task, and the call that it has just started.
+/// A guest that is waiting for a task, and the call that it has just chained.
 pub struct CarriedGuests {
     guest: GuestRun,
     chained: Option<GuestRun>,
@@ -40,45 +40,41 @@ pub struct CarriedGuests {
 
 struct QueuePlace(Arc<GuestQueue>);
 
-/// The turn of a task on this thread, until this is dropped.
+/// Marks this thread as running guests until it is dropped.
 pub struct WorkerTurn(());
 
 impl GuestQueue {
-    /// Nobody waits.
     pub fn new(workers: Handle, assign: Box<dyn Fn(CarriedGuests) + Send + Sync>) -> Arc<Self> {
         Arc::new(Self { workers, assign, waiting: AtomicIsize::new(0) })
     }
 
-    /// Whether any guest waits.
     pub fn has_waiting(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0
     }
 
-    /// A guest begins to wait.
     pub fn count_in(&self) {
         self.waiting.fetch_add(1, Ordering::Relaxed);
-        WOKE.set(true);
+        HAS_WOKEN.set(true);
     }
 
-    /// It has a worker.
     pub fn count_out(&self) {
         self.waiting.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Gives a guest a task of its own.
+    /// Gives a guest its own task.
     pub fn assign(self: &Arc<Self>, guest: GuestRun, chained: Option<GuestRun>) {
         self.count_in();
         (self.assign)(CarriedGuests { guest, chained, _counted: QueuePlace(self.clone()) });
     }
 
-    /// Keeps a guest for the task that runs here, if it is the only one that was started or woken.
-    /// Several go where other workers find them.
+    /// Keeps a guest to run next on this thread, if it is the only one that was started or woken
+    /// here. If there are several, they are queued where other workers can steal them.
     pub fn keep_here(self: &Arc<Self>, guest: GuestRun) -> Result<(), GuestRun> {
         if !QUEUE.with_borrow(|here| here.as_ref().is_some_and(|here| Arc::ptr_eq(here, self))) {
             return Err(guest);
         }
         self.assign_next();
-        if WOKE.get() {
+        if HAS_WOKEN.get() {
             return Err(guest);
         }
         NEXT.set(Some(guest));
@@ -92,15 +88,16 @@ impl GuestQueue {
     }
 
     fn offer(&self) {
-        if WOKE.replace(false) {
-            // tokio runs next what was woken last; those before can be taken by others.
+        if HAS_WOKEN.replace(false) {
+            // The empty task displaces the guest from tokio's LIFO slot, so that other workers can
+            // steal it.
             self.workers.spawn(std::future::ready(()));
         }
     }
 }
 
 impl CarriedGuests {
-    /// They have a worker.
+    /// Unpacks the guests, which then no longer count as waiting.
     pub fn into_parts(self) -> (GuestRun, Option<GuestRun>) {
         (self.guest, self.chained)
     }
@@ -113,32 +110,32 @@ impl Drop for QueuePlace {
 }
 
 impl WorkerTurn {
-    /// It begins, with the guest that is to run next.
+    /// Starts a scope in which `next` is the guest to run next.
     pub fn begin(queue: &Arc<GuestQueue>, next: Option<GuestRun>) -> Self {
         QUEUE.set(Some(queue.clone()));
         NEXT.set(next);
-        WOKE.set(false);
-        SLEEPS.set(false);
+        HAS_WOKEN.set(false);
+        SKIP_BUSY_POLL.set(false);
         Self(())
     }
 
-    /// Whether a guest has said [`do_not_linger`].
+    /// Whether a guest has called [`skip_busy_poll`].
     pub fn sleeps_at_once(&self) -> bool {
-        SLEEPS.get()
+        SKIP_BUSY_POLL.get()
     }
 
-    /// Whether a guest is kept to run next.
     pub fn has_next(&self) -> bool {
         NEXT.with_borrow(Option::is_some)
     }
 
-    /// Keeps one, in the place of the one before.
+    /// Sets the guest to run next. The previous one gets its own task.
     pub fn set_next(&self, guest: GuestRun) {
         here(GuestQueue::assign_next);
         NEXT.set(Some(guest));
     }
 
-    /// Takes it, to run it. Those that were woken do not wait for that.
+    /// Takes the guest to run next, and offers woken guests to other workers so that they do not
+    /// wait for it.
     pub fn take_next(&self) -> Option<GuestRun> {
         NEXT.take().inspect(|_| offer_woken())
     }
@@ -152,11 +149,11 @@ impl Drop for WorkerTurn {
     }
 }
 
-/// Runs a guest up to its first wait; returns whether it is over instead. If not, an actor of its own
-/// must poll it again, with a waker that counts.
+/// Polls a guest once and returns whether it completed. If it did not, its own task must poll it
+/// again, because this poll uses a no-op waker.
 pub fn runs_to_end(guest: &mut GuestRun) -> bool {
     let poll = || guest.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready();
-    // The hook has logged a panic, and a guest that is dropped tells its caller.
+    // The panic hook has logged any panic, and dropping the guest notifies its caller.
     catch_unwind(AssertUnwindSafe(poll)).unwrap_or(true)
 }
 
@@ -164,7 +161,8 @@ fn here<T>(with: impl FnOnce(&Arc<GuestQueue>) -> T) -> Option<T> {
     QUEUE.with_borrow(|queue| queue.as_ref().map(with))
 }
 
-/// The guest here goes on: those that it has started or woken are offered to idle workers.
+/// Offers the guests that were started or woken on this thread to idle workers, because the current
+/// guest keeps running.
 pub fn offer_woken() {
     here(|queue| {
         queue.assign_next();
@@ -172,9 +170,9 @@ pub fn offer_woken() {
     });
 }
 
-/// The guest here is about to wait, and knows that spinning does not pay.
+/// Declares that the current guest is about to block for too long for busy-polling to help.
 pub fn do_not_linger() {
-    SLEEPS.set(true);
+    SKIP_BUSY_POLL.set(true);
 }
 
 /// Whether other guests may be waiting for this worker.

@@ -1,4 +1,4 @@
-//! The waker of a guest. While the guest's task is on a worker it only leaves a note.
+//! The waker of a guest. While the guest's task is running on a worker, waking only sets a flag.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -10,10 +10,10 @@ use super::turn::GuestQueue;
 
 /// The task is not on a worker, and must be woken.
 const AWAY: u8 = 1;
-/// The guest was woken since its last poll began. With [`AWAY`] it waits for a worker.
+/// The guest was woken since its last poll started. Together with [`SUSPENDED`], it is waiting for
+/// a worker.
 const WOKEN: u8 = 2;
 
-/// Whether a guest was woken.
 pub struct GuestWaker {
     state: AtomicU8,
     task: AtomicWaker,
@@ -21,24 +21,24 @@ pub struct GuestWaker {
 }
 
 impl GuestWaker {
-    /// Of a task that is on a worker.
+    /// Creates the waker for a task that is running on a worker.
     pub fn new(queue: Arc<GuestQueue>) -> Arc<Self> {
         Arc::new(Self { state: AtomicU8::new(0), task: AtomicWaker::new(), queue })
     }
 
-    /// The guest is polled now, or never again.
+    /// Clears the state before the guest is polled, or when it is dropped.
     pub fn arrive(&self) {
         if self.state.swap(0, Ordering::AcqRel) == AWAY | WOKEN {
             self.queue.count_out();
         }
     }
 
-    /// Whether it was woken since.
+    /// Whether the guest was woken since the last `reset`.
     pub fn is_woken(&self) -> bool {
         self.state.load(Ordering::Acquire) & WOKEN != 0
     }
 
-    /// The task leaves its worker.
+    /// Called when the task returns `Pending`. From now on, waking the guest wakes `task`.
     pub fn leave(&self, task: &Waker) {
         self.task.register(task);
         if self.state.fetch_or(AWAY, Ordering::AcqRel) == WOKEN {

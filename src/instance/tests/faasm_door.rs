@@ -1,4 +1,4 @@
-//! The imports that existing Faasm functions have.
+//! The compatibility imports that existing Faasm functions use.
 
 use super::support::{FakeHost, FunctionFixture, TestCall, error};
 use crate::errno::Errno;

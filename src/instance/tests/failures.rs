@@ -1,4 +1,4 @@
-//! Ends that are not the guest's own, and what the node makes of them.
+//! Calls that fail or are terminated from outside.
 
 use std::time::Duration;
 
@@ -132,7 +132,7 @@ fn results_outside_a_byte_and_modules_without_an_entry_fail() {
     let none = error(world.main("(module)"));
     assert!(none.detail.contains("neither `_start` nor `main`"), "{none}");
     let typed = error(world.main(r#"(module (func (export "_start") (param i32)))"#));
-    assert!(typed.detail.contains("another type"), "{typed}");
+    assert!(typed.detail.contains("wrong type"), "{typed}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Guests that compute without end, and everybody else.
+//! Fairness between endless CPU-bound guests and other calls.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

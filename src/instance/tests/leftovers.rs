@@ -1,4 +1,5 @@
-//! What an instance leaves to the next one in its slot: nothing, whatever it wrote and wherever the kernel had it.
+//! An instance leaves no data for the next one in its pool slot, whatever it wrote and even if its
+//! pages were swapped out.
 
 use std::sync::Arc;
 
@@ -29,7 +30,7 @@ fn program(data: &[(usize, &str)]) -> String {
     )
 }
 
-/// What the programs are told, and what they saw.
+/// The expected memory contents, and the mismatches that the programs found.
 struct Told {
     random: StdRng,
     /// What the memory holds in the beginning.

@@ -1,4 +1,4 @@
-//! What a guest must not do ends its call with an error that says so.
+//! A guest that exceeds a limit fails with an error that names the limit.
 
 use super::support::{FunctionFixture, TestCall, error, options};
 use crate::errno::Errno;
@@ -67,7 +67,7 @@ fn mapped_memory_is_zeros_counts_against_the_limit_and_goes_back() {
                 (if (i32.ne (local.get $at) (i32.const 0x10000)) (then unreachable))
                 (if (i32.load offset=0x1ffffffc (local.get $at)) (then unreachable))
                 (i32.store offset=0x1ffffffc (local.get $at) (i32.const 1))
-                ;; The limit has no room for another.
+                ;; Another mapping would exceed the limit.
                 (if (i64.ge_s (call $map (i32.const 0x20000000)) (i64.const 0)) (then unreachable))
                 (if (call $unmap (local.get $at)) (then unreachable))
                 (if (i32.eqz (call $unmap (local.get $at))) (then unreachable))
@@ -194,7 +194,7 @@ fn endless_logging_ends_the_call_and_keeps_the_beginning() {
     assert_eq!(outcome.log, "abc\nabc\nab");
     let failed = error(outcome);
     assert_eq!(failed.code, Errno::Limit);
-    assert!(failed.detail.contains("log passed the function's limit of 10 bytes"), "{failed}");
+    assert!(failed.detail.contains("log exceeded the function's limit of 10 bytes"), "{failed}");
 }
 
 #[test]

@@ -96,7 +96,7 @@ fn first_byte_written(file: &Memfd) -> u8 {
 
 #[test]
 fn a_shared_region_never_reaches_the_next_instance() {
-    // One place, so that every instance has the memory of the one before.
+    // One pool slot, so that every instance reuses the memory of the previous one.
     let (world, shared) = world(1);
     let entry = world.module(MODULE);
     let told = |mode: &'static [u8]| world.start(TestCall::main(entry.clone()).input(mode));

@@ -25,7 +25,7 @@ use crate::state::access::StateSpace;
 use crate::wire::calls::CallEntry;
 use crate::wire::function::{FunctionEntry, FunctionLimits};
 
-/// Longest wait of a test for an event.
+/// The longest that a test waits for an event.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Blobs and recorded artifacts, in memory.
@@ -186,7 +186,7 @@ impl TestCall {
     }
 }
 
-/// A call under way.
+/// A call in flight.
 pub struct TestCallRun {
     pub control: Arc<CallControl>,
     outcome: mpsc::Receiver<JobOutcome>,
@@ -244,7 +244,7 @@ pub fn start_call(functions: &Functions, call: TestCall) -> TestCallRun {
 pub fn wait_until(what: &str, reached: impl Fn() -> bool) {
     let begun = Instant::now();
     while !reached() {
-        assert!(begun.elapsed() < PATIENCE, "waited in vain: {what}");
+        assert!(begun.elapsed() < PATIENCE, "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(1));
     }
 }

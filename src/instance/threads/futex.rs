@@ -1,4 +1,5 @@
-//! The threads of a call that wait at addresses of its memory: `memory.atomic.wait` and `notify`.
+//! Futexes for the threads of a call, which implement `memory.atomic.wait` and
+//! `memory.atomic.notify`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -8,27 +9,23 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use wasmtime::{SharedMemory, Trap};
 
-/// What a thread expects at an address, if it is to wait there.
+/// The value that an address must hold for a thread to wait on it.
 #[derive(Debug, Clone, Copy)]
 pub enum FutexValue {
-    /// Of four bytes.
     Narrow(u32),
-    /// Of eight.
     Wide(u64),
 }
 
-/// How a wait ended, by the numbers of the instruction.
+/// The result of a wait. The discriminants are the instruction's return values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FutexResult {
-    /// Another thread woke it.
     Woken = 0,
-    /// Another value was there.
+    /// The address did not hold the expected value.
     Differs = 1,
-    /// Its time passed.
     TimedOut = 2,
 }
 
-/// Who waits where. A thread waits at one address at most.
+/// The wait queues of one call. A thread waits on at most one address.
 #[derive(Default)]
 pub struct FutexTable {
     waiters: Mutex<FutexWaiters>,
@@ -36,13 +33,13 @@ pub struct FutexTable {
 
 #[derive(Default)]
 struct FutexWaiters {
-    /// By address, then in the order in which they came.
+    /// Keyed by address, then by order of arrival.
     queued: BTreeMap<(u64, u64), oneshot::Sender<()>>,
     tickets: u64,
 }
 
 impl FutexTable {
-    /// Waits for [`FutexTable::notify`], if the value is there.
+    /// Waits for [`FutexTable::notify`] if the address holds the expected value.
     pub async fn wait(
         &self,
         memory: &SharedMemory,
@@ -50,7 +47,8 @@ impl FutexTable {
         limit: Option<Duration>,
     ) -> Result<FutexResult, Trap> {
         let (place, woken) = {
-            // Who changes the value takes this lock after that: it is seen here, or this waiter there.
+            // A notifier changes the value before it takes this lock, so either this thread sees
+            // the new value or the notifier sees this waiter.
             let mut waiters = self.waiters.lock();
             if !holds(memory, at, expected)? {
                 return Ok(FutexResult::Differs);
@@ -67,30 +65,30 @@ impl FutexTable {
             Some(limit) => tokio::time::timeout(limit, woken).await.is_err(),
             None => woken.await.is_err(),
         };
-        // One that is not in the table any more was counted as woken.
+        // A waiter that is no longer in the table has been counted as woken.
         Ok(match is_late && self.waiters.lock().queued.remove(&place).is_some() {
             true => FutexResult::TimedOut,
             false => FutexResult::Woken,
         })
     }
 
-    /// Wakes so many of those that wait at an address, the first first; how many there were.
+    /// Wakes up to `max_count` waiters on an address in FIFO order, and returns how many it woke.
     pub fn notify(&self, memory: &SharedMemory, at: u64, most: u32) -> Result<u32, Trap> {
         place(memory, at, 4)?;
         let woken: Vec<_> = {
             let queued = &mut self.waiters.lock().queued;
             queued.extract_if((at, 0)..=(at, u64::MAX), |_, _| true).take(most as usize).collect()
         };
-        let count = u32::try_from(woken.len()).unwrap_or(most);
+        let count = u32::try_from(woken.len()).expect("the count is limited by a u32");
         for (_, wake) in woken {
-            // One whose time has just passed does not listen, and finds itself gone from the table.
+            // A waiter that has just timed out is not listening, but will see that it was removed.
             let _ = wake.send(());
         }
         Ok(count)
     }
 }
 
-/// Where a value of this size is, if it is aligned and within the memory.
+/// Returns a pointer to `size` bytes at `address`, if they are aligned and in bounds.
 fn place(memory: &SharedMemory, at: u64, size: usize) -> Result<*mut u8, Trap> {
     let at = usize::try_from(at).map_err(|_| Trap::MemoryOutOfBounds)?;
     if !at.is_multiple_of(size) {
@@ -104,8 +102,9 @@ fn holds(memory: &SharedMemory, at: u64, expected: FutexValue) -> Result<bool, T
     Ok(match expected {
         FutexValue::Narrow(expected) => {
             let place = place(memory, at, 4)?;
-            // SAFETY: `place` has seen that it is aligned and within the memory, which is borrowed, and neither moves
-            // nor shrinks. Test: `a_wait_at_a_bad_address_traps`.
+            // SAFETY: `checked_ptr` verified that the pointer is aligned and within the memory,
+            // which is borrowed and neither moves nor shrinks. Test:
+            // `a_wait_at_a_bad_address_traps`.
             let value = unsafe { AtomicU32::from_ptr(place.cast()) };
             value.load(Ordering::SeqCst) == expected.to_le()
         }

@@ -1,4 +1,4 @@
-//! The threads of one call: what they share, how one begins, and how all end.
+//! The threads of one call: their shared state, creation and termination.
 
 use std::sync::Arc;
 use std::task::{Poll, Waker};
@@ -24,20 +24,19 @@ use crate::memfd::PAGE;
 use crate::quota::{MappingPermit, MappingQuota};
 use crate::wire::function::FunctionSettings;
 
-/// What a thread is charged to the node's budget, in bytes: its instance, and what is usual of its native stack.
+/// Bytes charged to the node's budget per thread, for its instance and its typical native stack
+/// use.
 const THREAD_BYTES: u64 = 128 << 10;
-/// What the end of a thread's instance takes about as long as: giving so many bytes back to the kernel.
+/// Dropping a thread's instance takes about as long as returning this many bytes to the kernel.
 const THREAD_WEIGHT: u64 = 1 << 20;
 
-/// What the threads of a call share. Each thread's store holds it, so the memory outlives them all.
+/// The state shared by the threads of a call. Every thread's store holds a reference, so the memory
+/// outlives them all.
 pub struct ThreadGroup {
-    /// The call's memory.
     pub memory: SharedMemory,
-    /// Who waits at its addresses.
     pub futexes: FutexTable,
-    /// Who has the call's locks of the state.
     pub state_locks: ThreadStateLocks,
-    /// How many threads the function may run at once.
+    /// The number of threads that the function may run in parallel.
     pub count: u32,
     resources: ResourceLock<Box<CallResources>>,
     scheduler: Arc<ThreadScheduler>,
@@ -47,45 +46,46 @@ pub struct ThreadGroup {
     budget: Arc<ByteBudget>,
 }
 
-/// The instances of threads beside the first. They are kept until the call ends: to use one again costs far less
-/// than to make one.
+/// The instances of spawned threads. They are kept until the call completes, because reusing one is
+/// much cheaper than creating one.
 #[derive(Default)]
 struct ThreadInstances {
     idle: Vec<WasmInstance>,
-    /// What each was granted: mappings for its stack and for its heap of exceptions, and memory.
+    /// For each instance, the mapping permits for its stack and exception heap, and its memory
+    /// charge.
     granted: Vec<([MappingPermit; 2], ByteShare)>,
 }
 
-/// A thread, as its store knows it.
+/// The identity of a thread, as kept in its store.
 pub struct GuestThread {
-    /// Its number; 0 for the first.
+    /// 0 for the main thread.
     pub id: u32,
     pub(in crate::instance) group: Arc<ThreadGroup>,
     clock: Arc<ThreadClock>,
 }
 
 impl GuestThread {
-    /// Whether it is the only one of its call now.
+    /// Whether this is currently the call's only thread.
     pub fn is_alone(&self) -> bool {
         self.group.scheduler.live() == 1
     }
 
-    /// Whether another thread of its call waits for a worker.
+    /// Whether another thread of the call is waiting for a worker.
     pub fn is_in_the_way(&self) -> bool {
         self.group.scheduler.has_ready()
     }
 
-    /// How long it ran.
+    /// The thread's total run time.
     pub fn ran(&self) -> Duration {
         self.clock.ran()
     }
 
-    /// The part of that which its call has not counted yet.
+    /// The part of the run time that has not been added to the call's total yet.
     pub fn this_turn(&self) -> Duration {
         self.clock.this_turn()
     }
 
-    /// Takes the call's resources, or has the thread woken when they may be free.
+    /// Takes the call's resources, or arranges for the thread to be woken when they may be free.
     pub(in crate::instance) fn poll_resources(&self, waker: &Waker) -> Poll<Box<CallResources>> {
         self.group.resources.poll_take(self.id, waker).map(|mut resources| {
             resources.views.thread = self.id;
@@ -93,14 +93,13 @@ impl GuestThread {
         })
     }
 
-    /// Gives them back.
     pub(in crate::instance) fn give(&self, resources: Box<CallResources>) {
         self.group.resources.give(resources);
     }
 }
 
 impl ThreadGroup {
-    /// Starts a thread beside `parent`; its number, or `None` when a limit refuses it.
+    /// Starts a thread and returns its id, or `None` if a limit prevents it.
     pub fn spawn(self: &Arc<Self>, parent: &InstanceState, argument: i32) -> Option<u32> {
         self.module.exports.thread_start.as_ref()?;
         let mut instance = self.instance(parent)?;
@@ -118,7 +117,7 @@ impl ThreadGroup {
         Some(id)
     }
 
-    /// A place for the mappings of a stack or a heap, within the share of the call's user.
+    /// Reserves the mappings for a stack or heap from the user's quota.
     pub fn mapping(&self, state: &InstanceState) -> Option<MappingPermit> {
         self.mappings.take(state.call.key.user.as_str())
     }
@@ -140,14 +139,14 @@ impl ThreadGroup {
 
 impl Drop for ThreadGroup {
     fn drop(&mut self) {
-        // Before the memory goes.
+        // This must happen before the memory is dropped.
         if let Some(mut resources) = self.resources.try_take() {
             resources.leave_memory();
         }
     }
 }
 
-/// The end of the call, if that of a thread is one.
+/// The call's result, if this thread's exit terminates the call.
 fn ending_of_thread(ended: wasmtime::Result<Option<i32>>) -> Option<CallEnding> {
     match ended {
         Err(error) if error.is::<ThreadExit>() => None,
@@ -155,13 +154,13 @@ fn ending_of_thread(ended: wasmtime::Result<Option<i32>>) -> Option<CallEnding> 
     }
 }
 
-/// A call with threads. Dropping it ends them.
+/// A call with threads. Dropping it terminates them.
 pub struct ThreadedInstance {
     group: Arc<ThreadGroup>,
 }
 
 impl ThreadedInstance {
-    /// Makes the memory, and starts the first thread.
+    /// Creates the shared memory and starts the main thread.
     pub fn start(
         runner: &InstanceRunner,
         (module, of_type): (Arc<ReadyModule>, MemoryType),
@@ -173,7 +172,10 @@ impl ThreadedInstance {
             return Err(state.growth.refused().map_or_else(too_large, |why| why.error()));
         }
         let memory = SharedMemory::new(module.module.engine(), of_type).map_err(|error| {
-            CallError::new(Errno::Full, format!("this node can map no more memory: {error}"))
+            CallError::new(
+                Errno::Full,
+                format!("failed to map the shared memory on this node: {error}"),
+            )
         })?;
         let count = state.thread_count();
         state.host.has_threads();
@@ -212,7 +214,8 @@ impl ThreadedInstance {
             Err(error) => error,
         };
         self.stop().await;
-        // They know whether memory was refused. A thread that waits for a file may have them.
+        // The resources record whether memory was denied. A thread that is blocked on a file may
+        // still hold them.
         let resources = self.group.resources.try_take().or_else(|| {
             self.drop_threads();
             self.group.resources.try_take()
@@ -222,21 +225,24 @@ impl ThreadedInstance {
         stopped(&error, refused)
     }
 
-    /// Returns once no thread runs, and none will.
+    /// Stops scheduling threads, and waits until none is running.
     pub async fn stop(&self) {
         self.group.scheduler.stop().await;
     }
 
-    /// Bytes that its end takes as long as to give back.
+    /// The cost of tearing down the call, as an equivalent number of bytes to free.
     pub fn weight(&self) -> u64 {
         let threads = self.group.instances.lock().granted.len() as u64;
         self.group.memory.data_size() as u64 + threads * THREAD_WEIGHT
     }
 
-    /// Takes it down after [`ThreadedInstance::stop`]: the threads, then the resources, then the memory.
+    /// Tears down the threads, the resources and the memory, in that order. Call this after
+    /// [`ThreadedInstance::stop`].
     pub fn finish(self) -> LeftByInstance {
         self.drop_threads();
-        let Some(mut resources) = self.group.resources.try_take() else {
+        let resources = self.group.resources.try_take();
+        debug_assert!(resources.is_some(), "a dropped thread did not release the resources");
+        let Some(mut resources) = resources else {
             return LeftByInstance::default();
         };
         let left = resources.take_left();

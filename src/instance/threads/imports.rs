@@ -1,4 +1,5 @@
-//! The imports for threads: those of wasi-threads and of module `faasm`, and the hooks that `rewrite` puts in.
+//! The imports for threads: wasi-threads, the `faasm` thread functions, and the hooks that
+//! `rewrite` inserts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use crate::memfd::PAGE;
 
 type Guest<'a> = Caller<'a, InstanceState>;
 
-/// Adds those that any module may import. One without a shared memory has one thread.
+/// Adds the imports that any module may use. A module without a shared memory has a single thread.
 pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
     imports!(linker, "wasi", |caller| {
         sync "thread-spawn"(argument: i32) -> i32 => {
@@ -36,7 +37,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
     Ok(())
 }
 
-/// Adds the hooks, for modules that were rewritten.
+/// Adds the hooks that rewritten modules call.
 pub fn add_hooks(linker: &mut Linker<InstanceState>) -> Result<()> {
     imports!(linker, HOOK_MODULE, |caller| {
         async "enter"() -> () => {
@@ -47,9 +48,9 @@ pub fn add_hooks(linker: &mut Linker<InstanceState>) -> Result<()> {
             caller.data_mut().release();
             Ok(())
         };
-        sync "notify"(at: u32, most: u32, offset: u32) -> u32 => {
+        sync "notify"(at: u32, max_count: u32, offset: u32) -> u32 => {
             let group = group(caller.data())?;
-            Ok(group.futexes.notify(&group.memory, address(at, offset), most)?)
+            Ok(group.futexes.notify(&group.memory, address(at, offset), max_count)?)
         };
         async "grow"(pages: u32) -> i32 => {
             let state = caller.data_mut();
@@ -69,7 +70,8 @@ pub fn add_hooks(linker: &mut Linker<InstanceState>) -> Result<()> {
     Ok(())
 }
 
-/// Grows the shared memory, within the limits of the call, whose resources the thread has; how many pages it had.
+/// Grows the shared memory within the call's limits, and returns its previous size in pages. The
+/// thread must hold the call's resources.
 pub fn grow(state: &mut InstanceState, pages: u64) -> Option<u64> {
     let memory = state.thread.as_ref()?.group.memory.clone();
     let bytes = |pages: u64| usize::try_from(pages.checked_mul(PAGE)?).ok();
@@ -92,7 +94,7 @@ async fn wait(mut caller: Guest<'_>, expected: (u64, FutexValue), ns: i64) -> Re
         watched.await?
     };
     if waited {
-        // The ticks that passed meanwhile were not its own.
+        // The ticks that passed during the wait do not count against the thread's slice.
         caller.as_context_mut().set_epoch_deadline(1);
     }
     Ok(ended as i32)
@@ -104,5 +106,5 @@ fn address(at: u32, offset: u32) -> u64 {
 
 fn group(state: &InstanceState) -> Result<&Arc<ThreadGroup>> {
     let group = state.thread.as_ref().map(|thread| &thread.group);
-    group.ok_or_else(|| wasmtime::Error::msg("the module has no threads"))
+    group.ok_or_else(|| wasmtime::Error::msg("the module does not use threads"))
 }

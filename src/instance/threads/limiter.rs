@@ -1,12 +1,12 @@
-//! What the engine grows for a thread by itself: the heap of its exceptions, which counts as memory of the call, and
-//! its table.
+//! Limits what the engine grows on a thread's behalf: its exception heap, which counts towards the
+//! call's memory, and its table.
 
 use futures_util::future::BoxFuture;
 use wasmtime::{ResourceLimiter, ResourceLimiterAsync, Result};
 
 use crate::instance::InstanceState;
 
-// Spelt as the macro `async_trait` declares it.
+// The signatures are those that the `async_trait` macro generates.
 impl ResourceLimiterAsync for InstanceState {
     fn memory_growing<'state, 'future>(
         &'state mut self,
@@ -25,7 +25,8 @@ impl ResourceLimiterAsync for InstanceState {
         })
     }
 
-    /// Tables stay as the module made them: what one thread added, the others would not have.
+    /// Tables cannot grow after instantiation, because other threads would not see the new
+    /// elements.
     fn table_growing<'state, 'future>(
         &'state mut self,
         _current: usize,

@@ -1,30 +1,31 @@
-//! The lock of a call's resources. A thread has them while it is in a host call, and not while it waits there or is
-//! called back: they move into its store and back.
+//! The lock on a call's resources. A thread holds them during a host call, except while it is
+//! blocked or in a callback. The resources move into the thread's store and back.
 
 use std::collections::VecDeque;
 use std::task::{Poll, Waker};
 
 use parking_lot::Mutex;
 
-/// Something that one thread at a time has. A thread that runs may take it before one that was woken for it: were it
-/// handed over in order, every host call of two busy threads would cost a switch.
+/// An unfair lock that moves its value to the holder. A running thread may take it ahead of a woken
+/// waiter: with FIFO handoff, every host call of two busy threads would cost a context switch.
 pub struct ResourceLock<T> {
     state: Mutex<ResourceState<T>>,
 }
 
 struct ResourceState<T> {
     free: Option<T>,
-    /// By thread; each is here once at most. A thread stops waiting only when its call ends.
+    /// At most one entry per thread. A thread abandons its wait only when the call terminates.
     waiters: VecDeque<(u32, Waker)>,
 }
 
 impl<T> ResourceLock<T> {
-    /// One that nobody has yet, or whose first holder is still to give it.
+    /// With `None`, the lock starts out held, and its first holder supplies the value by releasing
+    /// it.
     pub fn new(free: Option<T>) -> Self {
         Self { state: Mutex::new(ResourceState { free, waiters: VecDeque::new() }) }
     }
 
-    /// Takes it; or has this thread woken when it may be free.
+    /// Takes the value, or arranges for `thread` to be woken when it may be free.
     pub fn poll_take(&self, thread: u32, waker: &Waker) -> Poll<T> {
         let mut state = self.state.lock();
         state.waiters.retain(|(waiter, _)| *waiter != thread);
@@ -37,14 +38,14 @@ impl<T> ResourceLock<T> {
         }
     }
 
-    /// Takes it if it is free.
     pub fn try_take(&self) -> Option<T> {
         self.state.lock().free.take()
     }
 
-    /// Gives it back.
+    /// Returns the value and wakes the first waiter.
     pub fn give(&self, held: T) {
         let mut state = self.state.lock();
+        debug_assert!(state.free.is_none(), "released a lock that was not held");
         state.free = Some(held);
         let next = state.waiters.pop_front();
         drop(state);

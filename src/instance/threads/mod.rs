@@ -1,16 +1,16 @@
-//! Threads of a call, as wasi-threads has them: each is a fiber with an instance of its own over the call's shared
-//! memory. A module has threads if it imports such a memory.
+//! Guest threads, following wasi-threads. Each thread is a fiber with its own instance, and all
+//! share the call's memory. A module uses threads if it imports a shared memory.
 //!
-//! | file | what it decides |
+//! | file | responsibility |
 //! |---|---|
-//! | `rewrite` | how such a module is changed before it is compiled |
-//! | `imports` | what the changed module calls |
-//! | `group` | how threads begin and end, and what they share |
+//! | `rewrite` | transforms such a module before compilation |
+//! | `imports` | the imports that the transformed module calls |
+//! | `group` | thread creation, termination and shared state |
 //! | `scheduler`, `run_queue` | which thread runs, and on how many workers |
-//! | `lock` | which thread has the call's resources |
-//! | `futex` | who waits at an address |
-//! | `limiter` | how far the heaps and tables of threads grow |
-//! | `state_locks` | which thread has a lock of the state that its call holds |
+//! | `lock` | mutual exclusion for the call's resources |
+//! | `futex` | wait queues for addresses |
+//! | `limiter` | limits on the growth of threads' heaps and tables |
+//! | `state_locks` | which thread holds each of the call's state locks |
 
 mod futex;
 mod group;

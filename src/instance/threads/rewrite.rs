@@ -1,9 +1,11 @@
-//! Changes a module with a shared memory so that no thread blocks a worker or passes a limit. Pure.
+//! Rewrites a module with a shared memory so that no thread can block a worker or exceed a limit.
+//! Pure.
 //!
-//! Waiting, notifying and growing become calls of the host. Each imported function gets a wrapper, which takes the
-//! call's resources before it and gives them back after it. The functions are then, in order: the module's imports,
-//! the host's [`HOOKS`], the wrappers, the module's own. So every index grows by the same number, that of an import
-//! becomes that of its wrapper, and no code of the module can name a hook.
+//! The wait, notify and grow instructions become host calls. Each imported function gets a wrapper
+//! that acquires the call's resources before the call and releases them afterwards. The new
+//! function order is: the module's imports, the host's [`HOOKS`], the wrappers, and the module's
+//! own functions. Every function index therefore increases by the same amount, an import's index
+//! becomes that of its wrapper, and the module's code cannot refer to a hook.
 
 use wasm_encoder::{
     CodeSection, Encode, EntityType, Function, InstructionSink, Module, NameMap, NameSection,
@@ -17,10 +19,10 @@ use wasmtime::{Result, bail, ensure, format_err};
 
 use crate::instance::patch::ModulePatch;
 
-/// The module of the hooks' imports.
 pub const HOOK_MODULE: &str = "faasm:threads";
 
-/// The hooks: name, parameters, results. Those for an instruction with an offset get that last.
+/// The name, parameters and results of each hook. An instruction's static offset is passed as the
+/// last parameter.
 const HOOKS: [(&str, &[ValType], &[ValType]); 6] = {
     use ValType::{I32, I64};
     [
@@ -33,17 +35,17 @@ const HOOKS: [(&str, &[ValType], &[ValType]); 6] = {
     ]
 };
 const HOOK_COUNT: u32 = HOOKS.len() as u32;
-/// Their places among [`HOOKS`].
+/// Indices into [`HOOKS`].
 const ENTER: u32 = 0;
 const LEAVE: u32 = 1;
 const WAIT32: u32 = 2;
 const WAIT64: u32 = 3;
 const NOTIFY: u32 = 4;
 const GROW: u32 = 5;
-/// Begins the type of a function.
+/// The tag of a function type in the binary format.
 const FUNCTION_TYPE: u8 = 0x60;
 
-/// Imports that use nothing of the call's resources, so that threads call them at the same time.
+/// Imports that do not use the call's resources, so that threads can call them concurrently.
 const WITHOUT_RESOURCES: [(&str, &str); 7] = [
     ("wasi", "thread-spawn"),
     ("faasm", "thread_exit"),
@@ -54,7 +56,7 @@ const WITHOUT_RESOURCES: [(&str, &str); 7] = [
     ("env", "PMPI_Wtime"),
 ];
 
-/// The changed module; `None` if it imports no shared memory.
+/// Returns the rewritten module, or `None` if it does not import a shared memory.
 pub fn for_threads(wasm: &[u8]) -> Result<Option<Vec<u8>>> {
     if !imports_shared_memory(wasm)? {
         return Ok(None);
@@ -80,7 +82,6 @@ fn imports_shared_memory(wasm: &[u8]) -> Result<bool> {
     Ok(false)
 }
 
-/// An imported function.
 struct WrappedImport<'a> {
     name: &'a str,
     of_type: u32,
@@ -89,7 +90,7 @@ struct WrappedImport<'a> {
 
 struct ModuleRewriter<'a> {
     wasm: &'a [u8],
-    /// How many parameters each type has.
+    /// The parameter count of each type.
     types: Vec<u32>,
     imports: Vec<WrappedImport<'a>>,
 }
@@ -99,7 +100,7 @@ impl<'a> ModuleRewriter<'a> {
         count(&self.imports) + which
     }
 
-    /// What every index of a function grows by.
+    /// The amount by which every function index increases.
     fn shift(&self) -> u32 {
         self.hook(HOOK_COUNT)
     }
@@ -117,11 +118,11 @@ impl<'a> ModuleRewriter<'a> {
             Payload::MemorySection(memories) if memories.count() > 0 => bail!(ONE_MEMORY),
             Payload::CodeSectionStart { .. } => {
                 let bodies = self.wasm.get(..range.end).and_then(|all| all.get(range.start..));
-                let bodies = bodies.ok_or_else(|| format_err!("its code is cut short"))?;
+                let bodies = bodies.ok_or_else(|| format_err!("the code section is truncated"))?;
                 module.section(&self.code(wasmparser::BinaryReader::new(bodies, range.start))?);
                 return Ok(());
             }
-            // The others may name places in the code, which have moved.
+            // Other custom sections may contain code offsets, which have changed.
             Payload::CustomSection(custom) => {
                 if let KnownCustom::Name(names) = custom.as_known()
                     && let Ok(names) = self.names(names)
@@ -166,7 +167,10 @@ impl<'a> ModuleRewriter<'a> {
         let (range, mut memories) = (imports.range(), 0);
         for import in imports.into_imports() {
             let import = import?;
-            ensure!(import.module != HOOK_MODULE, "only the host imports from `{HOOK_MODULE}`");
+            ensure!(
+                import.module != HOOK_MODULE,
+                "the import module `{HOOK_MODULE}` is reserved for the host"
+            );
             match import.ty {
                 TypeRef::Func(of_type) | TypeRef::FuncExact(of_type) => {
                     let is_free = WITHOUT_RESOURCES.contains(&(import.module, import.name));
@@ -190,7 +194,7 @@ impl<'a> ModuleRewriter<'a> {
         Ok(())
     }
 
-    /// Sections other than the code that name functions.
+    /// Updates the function indices in sections other than the code section.
     fn shift_references(&self, payload: Payload<'a>, patch: &mut ModulePatch<'a>) -> Result<()> {
         match payload {
             Payload::StartSection { range, .. } => drop(patch.raise(range.start, self.shift())?),
@@ -305,7 +309,7 @@ impl<'a> ModuleRewriter<'a> {
         Ok(())
     }
 
-    /// The names of the functions, for the text of a trap. A wrapper has that of its import.
+    /// Rebuilds the function names, which appear in traps. A wrapper takes the name of its import.
     fn names(&self, given: NameSectionReader<'a>) -> Result<NameSection> {
         let mut names = NameMap::new();
         for (index, import) in (self.shift()..).zip(&self.imports) {
@@ -326,11 +330,12 @@ impl<'a> ModuleRewriter<'a> {
     }
 }
 
-const ONE_MEMORY: &str = "a module with threads has one memory, of 32 bits, which it imports";
+const ONE_MEMORY: &str =
+    "a module with threads must import exactly one 32-bit memory and define none";
 
-/// Modules are too small to have more of anything than fits.
+/// The module size limit keeps every count within a `u32`.
 fn count<T>(items: &[T]) -> u32 {
-    u32::try_from(items.len()).unwrap_or(u32::MAX)
+    u32::try_from(items.len()).expect("a module is smaller than 4 GiB")
 }
 
 #[cfg(test)]

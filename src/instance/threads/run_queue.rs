@@ -1,28 +1,24 @@
-//! Which threads of a call can run, and how many lanes run them. Pure.
+//! Tracks which threads of a call are runnable, and how many lanes run them. Pure.
 
 use std::collections::{HashMap, VecDeque};
 
-/// Where a thread is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ThreadPhase {
-    /// Until it is woken.
     Waits,
     /// In the queue.
     Ready,
-    /// A lane has it.
     Runs,
-    /// The same, and it was woken meanwhile.
+    /// Running, and woken since the poll started.
     Woken,
 }
 
-/// The threads of a call; `T` is what a lane takes to run one.
+/// The threads of a call. `T` is the task that a lane takes to run one.
 pub struct RunQueue<T> {
     threads: HashMap<u32, (ThreadPhase, Option<T>)>,
     ready: VecDeque<u32>,
     running: usize,
-    /// Lanes that there are.
     pub lanes: usize,
-    /// Those of them that have no thread and will look for one.
+    /// The number of lanes that have no thread and are about to look for one.
     pub searching: usize,
 }
 
@@ -34,22 +30,20 @@ impl<T> Default for RunQueue<T> {
 }
 
 impl<T> RunQueue<T> {
-    /// Threads that have not ended.
+    /// The number of threads that have not exited.
     pub fn live(&self) -> usize {
         self.threads.len()
     }
 
-    /// Threads that wait for a lane.
+    /// The number of threads that are waiting for a lane.
     pub fn ready(&self) -> usize {
         self.ready.len()
     }
 
-    /// Threads that lanes have now.
     pub fn running(&self) -> usize {
         self.running
     }
 
-    /// Whether a thread has this number.
     pub fn has(&self, id: u32) -> bool {
         self.threads.contains_key(&id)
     }
@@ -59,13 +53,14 @@ impl<T> RunQueue<T> {
         self.ready.len() > self.searching
     }
 
-    /// Adds a thread that can run.
+    /// Adds a runnable thread.
     pub fn add(&mut self, id: u32, thread: T) {
-        self.threads.insert(id, (ThreadPhase::Ready, Some(thread)));
+        let previous = self.threads.insert(id, (ThreadPhase::Ready, Some(thread)));
+        debug_assert!(previous.is_none(), "thread id {id} is already in use");
         self.ready.push_back(id);
     }
 
-    /// What a thread waits for may have come.
+    /// Makes a blocked thread runnable, or records the wakeup of a running one.
     pub fn wake(&mut self, id: u32) {
         let Some((phase, _)) = self.threads.get_mut(&id) else { return };
         match phase {
@@ -78,21 +73,25 @@ impl<T> RunQueue<T> {
         }
     }
 
-    /// Takes the thread that has been ready for longest. While there are lanes for all, a lane gets the one that it
-    /// ran `last` if it can, whose data its core still has.
+    /// Takes the thread that has been ready longest. If there are enough lanes for all ready
+    /// threads, a lane prefers the thread that it ran `last`, whose data is still in its core's
+    /// cache.
     pub fn take(&mut self, last: Option<u32>) -> Option<(u32, T)> {
         let last = last.filter(|_| !self.wants_lane());
         let own = last.and_then(|last| self.ready.iter().position(|id| *id == last));
         let id = self.ready.remove(own.unwrap_or(0))?;
-        let (phase, thread) = self.threads.get_mut(&id)?;
-        let thread = thread.take()?;
+        let (phase, thread) = self.threads.get_mut(&id).expect("a queued thread is registered");
+        debug_assert_eq!(*phase, ThreadPhase::Ready, "thread {id} is queued but not ready");
+        let thread = thread.take().expect("no lane holds a queued thread");
         *phase = ThreadPhase::Runs;
         self.running += 1;
         Some((id, thread))
     }
 
-    /// Takes back a thread that ran, `None` if it ended; whether it can go on at once.
+    /// Returns a thread after a poll; `thread` is `None` if it exited. The result is whether it is
+    /// runnable again.
     pub fn put_back(&mut self, id: u32, thread: Option<T>) -> bool {
+        debug_assert!(self.running > 0, "returned thread {id}, but none is running");
         self.running -= 1;
         let was = self.threads.remove(&id).map(|(phase, _)| phase);
         let Some(thread) = thread else { return false };
@@ -104,7 +103,7 @@ impl<T> RunQueue<T> {
         false
     }
 
-    /// Takes out all that no lane has.
+    /// Removes all threads, and returns those that no lane holds.
     pub fn drain(&mut self) -> Vec<T> {
         self.ready.clear();
         self.threads.drain().filter_map(|(_, (_, thread))| thread).collect()
@@ -125,7 +124,7 @@ mod tests {
         queue.wake(2);
         assert_eq!((queue.take(None), queue.take(None)), (Some((2, 'b')), None));
         assert!(!queue.put_back(2, Some('b')));
-        assert!(queue.put_back(1, Some('a')), "a wake while it ran is not lost");
+        assert!(queue.put_back(1, Some('a')), "a wakeup during the poll should not be lost");
         queue.wake(2);
         assert_eq!((queue.take(None), queue.ready()), (Some((1, 'a')), 1));
         assert!(!queue.put_back(1, None));

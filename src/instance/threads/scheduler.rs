@@ -1,7 +1,9 @@
-//! Runs the threads of one call in *lanes*: guests of the node's workers that take the call's ready threads in turn.
+//! An M:N scheduler for the threads of one call. It runs them on *lanes*: tasks that the node
+//! schedules like guests, and that take the call's ready threads in turn.
 //!
-//! The node sees lanes only, and a call has no more of them than its share of the workers, however many threads it
-//! has. A lane takes its turns as a call without threads does. It ends when no thread is ready.
+//! The node sees only lanes. A call never has more lanes than its share of the workers, however
+//! many threads it has. A lane is time-sliced like a call without threads, and exits when no thread
+//! is ready.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -26,17 +28,18 @@ use crate::instance::turns::{
     ComputePace, LongCallPermit, LongCallTurns, SliceVerdict, WorkerClaim,
 };
 
-/// A lane that has run this long has had its slice: a thread that computes stops at the next tick, at any moment.
+/// A lane that has run this long has used its slice. It is half a tick because a CPU-bound thread
+/// is interrupted at the next tick, which can come at any time.
 const SLICE: Duration = TICK.checked_div(2).unwrap();
-/// Numbers of threads are below this, as wasi-threads says. The first thread has 0.
+/// The exclusive upper bound on thread ids, from wasi-threads. The main thread has id 0.
 const MAX_ID: u32 = 1 << 29;
 
-/// How a call ends: with an exit code, or with what stopped one of its threads.
+/// The call's exit code, or the error that stopped one of its threads.
 pub type CallEnding = wasmtime::Result<i32>;
-/// A thread, to its end; with that of the call, if it is that too.
+/// A thread's execution. It yields the call's result if the thread's exit terminates the call.
 pub type ThreadFuture = BoxFuture<'static, Option<CallEnding>>;
 
-/// How long a thread ran.
+/// Measures a thread's run time.
 #[derive(Debug, Default)]
 pub struct ThreadClock {
     before_ns: AtomicU64,
@@ -44,18 +47,17 @@ pub struct ThreadClock {
 }
 
 impl ThreadClock {
-    /// Since a lane took it; asked by the thread itself.
+    /// The time since the current poll started. Only the thread itself may call this.
     pub fn this_turn(&self) -> Duration {
         Duration::from_nanos(ticks().saturating_sub(self.polled_at.load(Ordering::Relaxed)))
     }
 
-    /// In all; asked by the thread itself.
+    /// The total run time. Only the thread itself may call this.
     pub fn ran(&self) -> Duration {
         Duration::from_nanos(self.before_ns.load(Ordering::Relaxed)) + self.this_turn()
     }
 }
 
-/// What a lane takes to run a thread.
 pub struct ThreadTask {
     future: ThreadFuture,
     waker: Waker,
@@ -65,13 +67,12 @@ pub struct ThreadTask {
 /// The scheduler of one call.
 pub struct ThreadScheduler {
     state: Mutex<SchedulerState>,
-    /// Whether a thread is ready, for lanes that search without the lock.
+    /// Whether a thread is ready, for lanes that busy-poll without taking the lock.
     has_ready: AtomicBool,
-    /// Told when the call has its ending, and then when no thread runs any more.
+    /// Notified when the call has a result, and then as its remaining threads stop.
     changed: Notify,
-    /// Most lanes.
     width: usize,
-    /// The node, until the call ends; and whether it was told that the call waits.
+    /// The host, until the call terminates, and whether it was last told that the call is blocked.
     host: Mutex<Option<(Arc<dyn CallHost>, bool)>>,
     control: Arc<CallControl>,
     gate: Arc<LongCallTurns>,
@@ -85,11 +86,11 @@ struct SchedulerState {
     queue: RunQueue<ThreadTask>,
     next_id: u32,
     pace: ComputePace,
-    /// What lanes that have ended used of a slice.
+    /// The part of the current slice used by lanes that have exited.
     used: Duration,
-    /// The workers that it wants, once it runs long.
+    /// Set once the call is long-running.
     claim: Option<WorkerClaim>,
-    /// No thread is run any more.
+    /// Once set, no thread is polled again.
     stopped: bool,
     ending: Option<CallEnding>,
 }
@@ -113,7 +114,7 @@ impl Wake for ThreadWaker {
 }
 
 impl ThreadScheduler {
-    /// For a call that may run so many threads at once.
+    /// Creates the scheduler for a call that may run `threads` threads in parallel.
     pub fn new(
         runner: &InstanceRunner,
         (host, control): (Arc<dyn CallHost>, Arc<CallControl>),
@@ -133,7 +134,7 @@ impl ThreadScheduler {
         })
     }
 
-    /// A number for a new thread that no other has.
+    /// Returns an unused thread id.
     pub fn draw_id(&self) -> u32 {
         let mut state = self.state.lock();
         loop {
@@ -144,7 +145,6 @@ impl ThreadScheduler {
         }
     }
 
-    /// Starts a thread.
     pub fn spawn(self: &Arc<Self>, id: u32, clock: Arc<ThreadClock>, future: ThreadFuture) {
         let waker = Waker::from(Arc::new(ThreadWaker { scheduler: Arc::downgrade(self), id }));
         let mut state = self.state.lock();
@@ -154,17 +154,17 @@ impl ThreadScheduler {
         }
     }
 
-    /// Threads that have not ended.
+    /// The number of threads that have not exited.
     pub fn live(&self) -> usize {
         self.state.lock().queue.live()
     }
 
-    /// Whether a thread waits for a lane.
+    /// Whether a thread is waiting for a lane.
     pub fn has_ready(&self) -> bool {
         self.has_ready.load(Ordering::Relaxed)
     }
 
-    /// Waits for how the call ends.
+    /// Waits for the call's result.
     pub async fn ending(&self) -> CallEnding {
         loop {
             if let Some(ending) = self.state.lock().ending.take() {
@@ -174,7 +174,8 @@ impl ThreadScheduler {
         }
     }
 
-    /// Runs no thread any more, and returns once none runs: those that compute stop at the next tick.
+    /// Stops scheduling threads, and waits until none is running. CPU-bound threads stop at the
+    /// next tick.
     pub async fn stop(&self) {
         loop {
             {
@@ -188,7 +189,8 @@ impl ThreadScheduler {
         }
     }
 
-    /// Stops, and takes out the threads that do not run. A lane drops the one that it has.
+    /// Stops scheduling, and returns the threads that are not running. Each lane drops its own
+    /// thread.
     pub fn drain(&self) -> Vec<ThreadTask> {
         self.host.lock().take();
         let mut state = self.state.lock();
@@ -196,7 +198,7 @@ impl ThreadScheduler {
         state.queue.drain()
     }
 
-    /// Adds a lane if a thread needs one and the call may have it.
+    /// Starts a lane if a thread needs one and the call's share allows it.
     fn staff(self: &Arc<Self>, mut state: MutexGuard<'_, SchedulerState>) {
         self.has_ready.store(state.queue.ready() > 0, Ordering::Relaxed);
         let lanes = state.queue.lanes + 1;
@@ -218,7 +220,7 @@ impl ThreadScheduler {
         lanes <= self.width && self.gate.allows(state.claim.as_ref(), lanes)
     }
 
-    /// Begins as one that searches, with so much of its slice used.
+    /// Runs a lane. It starts out searching, having already `used` part of its slice.
     async fn lane(self: Arc<Self>, mut used: Duration) {
         self.tell_host();
         let permit = Arc::new(LongCallPermit::default());
@@ -232,7 +234,7 @@ impl ThreadScheduler {
                     break;
                 }
             } else if goes_on && others_wait() {
-                // It may wait for another call on this worker.
+                // The thread may be waiting for another call that is queued on this worker.
                 yield_now().await;
             }
         }
@@ -240,7 +242,7 @@ impl ThreadScheduler {
         self.tell_host();
     }
 
-    /// The next thread for a lane; `None` when the lane has ended.
+    /// Finds the next thread for a lane. Returns `None` if the lane has exited.
     fn search(
         self: &Arc<Self>,
         last: Option<u32>,
@@ -269,7 +271,8 @@ impl ThreadScheduler {
         }
     }
 
-    /// Runs a thread until it waits, yields or ends; whether it yielded. The lane searches after that.
+    /// Polls a thread until it blocks, yields or exits, and returns whether it yielded. The lane
+    /// then counts as searching.
     fn run(&self, id: u32, mut task: ThreadTask, used: &mut Duration) -> bool {
         let _timers = self.timers.enter();
         task.clock.polled_at.store(ticks(), Ordering::Relaxed);
@@ -283,11 +286,14 @@ impl ThreadScheduler {
         let (mut task, mut ending) = match polled {
             Ok(Poll::Pending) => (Some(task), None),
             Ok(Poll::Ready(ending)) => (None, ending),
-            Err(_) => (None, Some(Err(wasmtime::Error::msg("the host failed in a thread")))),
+            Err(_) => {
+                (None, Some(Err(wasmtime::Error::msg("the host panicked while running a thread"))))
+            }
         };
         let mut state = self.state.lock();
         if state.stopped && task.is_some() {
-            // It counts as running until it is gone; what it holds may wake others.
+            // The thread counts as running until it is dropped. Unlock, because dropping it may
+            // wake other threads.
             MutexGuard::unlocked(&mut state, || drop(task.take()));
         }
         let goes_on = state.queue.put_back(id, task);
@@ -308,7 +314,8 @@ impl ThreadScheduler {
         goes_on
     }
 
-    /// Lets others have their turn; `false` when the lane has ended, since the call has more than its share.
+    /// Yields at the end of a slice. Returns `false` if the lane has exited because the call
+    /// stopped or exceeds its share.
     async fn slice_ended(&self, permit: &Arc<LongCallPermit>) -> bool {
         let verdict = {
             let mut state = self.state.lock();
@@ -334,7 +341,8 @@ impl ThreadScheduler {
         true
     }
 
-    /// The call waits while it has no lane. Never told under the scheduler's lock: the node may wake a thread.
+    /// Tells the host whether the call is blocked, which it is while it has no lane. Never call
+    /// this under the scheduler's lock, because the host may wake a thread.
     fn tell_host(&self) {
         let mut told = self.host.lock();
         let Some((host, waited)) = &mut *told else { return };
@@ -358,8 +366,12 @@ impl SchedulerState {
         }
     }
 
-    /// A lane that searched ends, with so much of its slice used.
+    /// Removes a searching lane that has `used` part of its slice.
     fn end_lane(&mut self, used: Duration) {
+        debug_assert!(
+            (1..=self.queue.lanes).contains(&self.queue.searching),
+            "an exiting lane must be counted as searching"
+        );
         self.queue.searching -= 1;
         self.set_lanes(self.queue.lanes - 1);
         self.used += used;

@@ -1,5 +1,6 @@
-//! Locks of the state belong to calls. The threads of a call queue for one here, so that it keeps them apart as it
-//! does calls: the first takes it for the call, readers share it, and the last gives it back.
+//! State locks belong to calls, not threads. This module queues the threads of a call for each
+//! lock, so that it excludes threads just as it excludes calls. The first thread acquires the lock
+//! for the call, readers share it, and the last one releases it.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -10,10 +11,10 @@ use tokio::sync::Notify;
 use crate::errno::Errno;
 use crate::state::access::{LockMode, LockReach, StateHost};
 
-/// Pause before a thread asks again for a lock that was refused to its call as a deadlock.
+/// The delay before a thread retries a lock that was denied to its call as a deadlock.
 const RETRY: Duration = Duration::from_millis(2);
 
-/// The locks that a call has or asks for.
+/// The locks that a call holds or is acquiring.
 #[derive(Default)]
 pub struct ThreadStateLocks {
     locks: Mutex<HashMap<(Box<str>, LockReach), ThreadStateLock>>,
@@ -22,20 +23,20 @@ pub struct ThreadStateLocks {
 
 struct ThreadStateLock {
     mode: LockMode,
-    /// None while a thread takes it for the call, or gives it back.
+    /// Empty while a thread is acquiring or releasing the lock for the call.
     holders: Vec<u32>,
 }
 
-/// What is left to do for a thread.
+/// What a thread must do after joining or leaving a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum StateLockStep {
-    /// Nothing: the call has the lock for other threads too.
+    /// Nothing, because other threads of the call also hold the lock.
     Done,
-    /// To take the lock for the call or to give it back, and then to call [`ThreadStateLocks::settle`].
+    /// Acquire or release the lock for the call, then call [`ThreadStateLocks::settle`].
     ForCall,
 }
 
-/// A lock: of which value, and how far it reaches.
+/// Identifies a lock by its key and scope.
 pub type StateLockName<'a> = (&'a str, LockReach);
 
 fn owned((key, reach): StateLockName<'_>) -> (Box<str>, LockReach) {
@@ -43,7 +44,7 @@ fn owned((key, reach): StateLockName<'_>) -> (Box<str>, LockReach) {
 }
 
 impl ThreadStateLocks {
-    /// Takes a lock for a thread, within a time.
+    /// Acquires a lock for a thread.
     pub async fn lock(
         &self,
         host: &dyn StateHost,
@@ -65,7 +66,8 @@ impl ThreadStateLocks {
         }
         let taken = loop {
             match host.lock(name.0, name.1, mode, left()).await {
-                // The circle leads through a lock that another thread of this call has, and can give back.
+                // The cycle passes through a lock that another thread of this call holds and can
+                // still release.
                 Err(Errno::DeadLk) if self.are_of_others(thread) => {}
                 taken => break taken,
             }
@@ -78,7 +80,6 @@ impl ThreadStateLocks {
         taken
     }
 
-    /// Gives it back.
     pub async fn unlock(
         &self,
         host: &dyn StateHost,
@@ -96,7 +97,8 @@ impl ThreadStateLocks {
         released
     }
 
-    /// Waits until no other thread is in the way. `FAASM_EDEADLK` when this one has the lock already.
+    /// Waits until no other thread conflicts. Fails with `FAASM_EDEADLK` if this thread already
+    /// holds the lock.
     async fn enter(
         &self,
         name: StateLockName<'_>,
@@ -124,8 +126,8 @@ impl ThreadStateLocks {
         }
     }
 
-    /// A thread gives a lock up; one that does not have it does so for another. `FAASM_EPERM` when none has it in
-    /// this mode.
+    /// Removes a holder. A thread that does not hold the lock releases it on behalf of one that
+    /// does. Fails with `FAASM_EPERM` if no thread holds it in this mode.
     fn leave(
         &self,
         name: StateLockName<'_>,
@@ -139,7 +141,8 @@ impl ThreadStateLocks {
         Ok(if holders.is_empty() { StateLockStep::ForCall } else { StateLockStep::Done })
     }
 
-    /// The call has the lock now, for this thread; or it does not.
+    /// Records that the call now holds the lock for `holder`, or does not hold it, and wakes the
+    /// waiting threads.
     fn settle(&self, name: StateLockName<'_>, holder: Option<u32>) {
         let mut locks = self.locks.lock();
         match (locks.get_mut(&owned(name)), holder) {
@@ -150,7 +153,7 @@ impl ThreadStateLocks {
         self.changed.notify_waiters();
     }
 
-    /// Whether the call has locks, and this thread none of them.
+    /// Whether the call holds locks, but `thread` holds none of them.
     fn are_of_others(&self, thread: u32) -> bool {
         let locks = self.locks.lock();
         let mut holders = locks.values().flat_map(|lock| &lock.holders).peekable();
