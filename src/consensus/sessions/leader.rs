@@ -1,13 +1,14 @@
-//! The leader's memory of session renewals. Pure.
+//! The leader's side of sessions: grants renewals and detects expiry.
 //!
-//! A node counts its session from the moment it *sent* a renewal that was granted. So the leader
-//! may declare a session over once it waited a session's length and 10 % (for clocks that run
-//! apart) after the last renewal that it may have granted. Three rules make that safe:
-//! - a renewal is granted only after a majority confirmed, later than the renewal came, that this
-//!   member still leads: no other member can have begun to count before the renewal was sent;
-//! - a new leader grants nothing before it has applied an entry of its own term (an expiry that an
-//!   older leader proposed is then decided), and gives every session a full term from then on;
-//! - once an expiry is proposed, that session is not renewed until the outcome is known.
+//! A node measures its lease from when it *sent* a renewal that was granted. The leader may
+//! therefore expire a session once the TTL plus 10% (for clock drift) has passed since the last
+//! renewal that could have been granted. Three rules make this safe:
+//! - A renewal is granted only after a majority has confirmed, after the renewal arrived, that this
+//!   member is still the leader. No later leader can have started its timer before the renewal was
+//!   sent.
+//! - A new leader grants nothing until it has applied an entry of its own term, by which time any
+//!   expiry proposed by an earlier leader has been decided. It then gives every session a full TTL.
+//! - Once an expiry is proposed, the session is not renewed until the outcome is known.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -15,7 +16,7 @@ use std::time::{Duration, Instant};
 use crate::id::NodeId;
 use crate::wire::consensus::{RenewalRequest, SessionId};
 
-/// Confirmations asked for and not yet come; older ones are forgotten, the nodes renew again.
+/// The limit on unconfirmed rounds. Older rounds are dropped, and their nodes renew again.
 const MAX_ROUNDS: usize = 64;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,10 +24,13 @@ struct SessionRenewal {
     id: SessionId,
     renewed: Instant,
     applied: u64,
+    /// When the session's expiry was last proposed.
     expiring: Option<Instant>,
+    /// Whether an earlier expiry proposal is already in the log.
+    is_expiry_retry: bool,
 }
 
-/// What the leader knows of the sessions; empty on every other member.
+/// The leader's session timers. Empty on all other members.
 #[derive(Debug)]
 pub struct LeaderSessions {
     length: Duration,
@@ -39,8 +43,7 @@ pub struct LeaderSessions {
 }
 
 impl LeaderSessions {
-    /// For sessions of this length. This member does not lead. Confirmations are numbered after
-    /// `after`.
+    /// Starts as a non-leader. Confirmation rounds are numbered from `number_base + 1`.
     pub fn new(length: Duration, after: u64) -> Self {
         Self {
             length,
@@ -53,12 +56,12 @@ impl LeaderSessions {
         }
     }
 
-    /// Whether this member grants renewals.
     pub fn leads(&self) -> bool {
         self.leads
     }
 
-    /// This member leads and has applied an entry of its term: all sessions get a full term.
+    /// Starts granting renewals and gives every session a full TTL. Call it once this member is the
+    /// leader and has applied an entry of its own term.
     pub fn lead(&mut self, sessions: impl IntoIterator<Item = SessionId>, now: Instant) {
         self.depose();
         self.leads = true;
@@ -66,7 +69,6 @@ impl LeaderSessions {
         sessions.into_iter().for_each(|id| self.opened(id, now));
     }
 
-    /// This member does not lead any more.
     pub fn depose(&mut self) {
         self.leads = false;
         self.leases.clear();
@@ -74,22 +76,26 @@ impl LeaderSessions {
         self.rounds.clear();
     }
 
-    /// A session was opened.
     pub fn opened(&mut self, id: SessionId, now: Instant) {
         if self.leads {
-            let lease = SessionRenewal { id, renewed: now, applied: id.opened, expiring: None };
+            let lease = SessionRenewal {
+                id,
+                renewed: now,
+                applied: id.opened,
+                expiring: None,
+                is_expiry_retry: false,
+            };
             self.leases.insert(id.node, lease);
         }
     }
 
-    /// A session ended.
     pub fn ended(&mut self, id: SessionId) {
         if self.leases.get(&id.node).is_some_and(|lease| lease.id == id) {
             self.leases.remove(&id.node);
         }
     }
 
-    /// A node asks for a renewal; it is granted (or not) by [`LeaderSessions::confirmed`].
+    /// Queues a renewal request, which [`LeaderSessions::confirmed`] may later grant.
     pub fn renew(&mut self, renewal: RenewalRequest) {
         if self.renewable(&renewal) {
             self.waiting.insert(renewal.session.node, renewal);
@@ -101,7 +107,8 @@ impl LeaderSessions {
         lease.is_some_and(|lease| lease.id == renewal.session && lease.expiring.is_none())
     }
 
-    /// The number of a confirmation to ask for now, if a renewal waits for one.
+    /// Starts a round of leadership confirmation and returns its number, if any renewals are
+    /// queued.
     pub fn ask(&mut self) -> Option<u64> {
         if self.waiting.is_empty() {
             return None;
@@ -115,8 +122,8 @@ impl LeaderSessions {
         Some(self.round)
     }
 
-    /// A majority confirmed, after `round` was asked for, that this member leads. Returns the
-    /// renewals that are granted.
+    /// Handles a majority's confirmation of leadership for `round`. Returns the renewals that are
+    /// granted, including those of earlier rounds.
     pub fn confirmed(&mut self, round: u64, now: Instant) -> Vec<RenewalRequest> {
         let later = self.rounds.split_off(&round.saturating_add(1));
         let confirmed = std::mem::replace(&mut self.rounds, later);
@@ -126,7 +133,7 @@ impl LeaderSessions {
                 continue;
             }
             if let Some(lease) = self.leases.get_mut(&renewal.session.node) {
-                // The time of the grant rather than that of the renewal: later is always safe.
+                // Measure from the grant rather than the request: a later start is always safe.
                 lease.renewed = now;
                 lease.applied = lease.applied.max(renewal.applied);
                 granted.push(renewal);
@@ -135,10 +142,11 @@ impl LeaderSessions {
         granted
     }
 
-    /// The sessions whose expiry is to be proposed now. Also after a time without an outcome: the
-    /// proposal may not have reached the log.
+    /// Returns the sessions whose expiry should be proposed now. An expiry without an outcome is
+    /// returned again after a timeout, because the proposal may have been lost.
     pub fn expire(&mut self, now: Instant) -> Vec<SessionId> {
         if !self.leads {
+            debug_assert!(self.leases.is_empty(), "only the leader tracks sessions");
             return Vec::new();
         }
         let patience = self.length + self.length / 10;
@@ -146,7 +154,7 @@ impl LeaderSessions {
             self.looked.is_some_and(|at| now.saturating_duration_since(at) > self.length / 3);
         self.looked = Some(now);
         if paused {
-            // This process was paused; the renewals of that time still wait to be read.
+            // This process was paused, so renewals sent in the meantime may still be unread.
             self.leases.values_mut().for_each(|lease| lease.renewed = now);
             return Vec::new();
         }
@@ -154,21 +162,25 @@ impl LeaderSessions {
         for lease in self.leases.values_mut() {
             let since = lease.expiring.unwrap_or(lease.renewed);
             if now.saturating_duration_since(since) >= patience {
-                lease.expiring = Some(now);
+                lease.is_expiry_retry = lease.expiring.replace(now).is_some();
                 over.push(lease.id);
             }
         }
         over
     }
 
-    /// The expiry of a session was not proposed after all; it is tried again.
+    /// Reports that an expiry could not be appended to the log. Renewals resume until the next
+    /// attempt, unless an earlier attempt was appended and may still commit.
     pub fn not_proposed(&mut self, id: SessionId) {
-        if let Some(lease) = self.leases.get_mut(&id.node).filter(|lease| lease.id == id) {
+        if let Some(lease) = self.leases.get_mut(&id.node)
+            && lease.id == id
+            && !lease.is_expiry_retry
+        {
             lease.expiring = None;
         }
     }
 
-    /// How far the live node that is furthest behind has applied, as its renewals say.
+    /// The lowest applied index among the live nodes, according to their renewals.
     pub fn slowest(&self) -> Option<u64> {
         self.leases.values().map(|lease| lease.applied).min()
     }

@@ -20,7 +20,7 @@ fn leading() -> (LeaderSessions, Instant) {
     (sessions, now)
 }
 
-/// Looks for lapsed sessions every 100 ms, as ticks do, up to `to` after `now`.
+/// Checks for expiry every 100 ms, as ticks would, until `to` after `now`.
 fn expire_until(
     sessions: &mut LeaderSessions,
     now: Instant,
@@ -101,6 +101,14 @@ fn an_end_that_was_not_proposed_is_tried_again_and_renewals_go_on_meanwhile() {
 }
 
 #[test]
+fn a_failed_retry_does_not_resume_renewals_while_the_first_expiry_may_commit() {
+    let (mut sessions, now) = leading();
+    assert_eq!(expire_until(&mut sessions, now, 2 * PATIENCE).len(), 4, "two attempts each");
+    sessions.not_proposed(id(1, 5));
+    sessions.renew(renewal(1, 1));
+    assert_eq!(sessions.ask(), None);
+}
+#[test]
 fn a_new_leader_gives_every_session_a_full_term() {
     let (mut sessions, now) = leading();
     let later = now + Duration::from_secs(3);
@@ -145,7 +153,7 @@ fn a_leader_that_stood_still_reads_its_mail_before_it_ends_sessions() {
     assert_eq!(over[0].0, 3300);
 }
 
-/// The number may come from a peer that made the answer up.
+/// The round number may have been forged by a peer.
 #[test]
 fn a_confirmation_of_the_last_round_there_can_be_is_one_like_others() {
     let (mut sessions, now) = leading();
