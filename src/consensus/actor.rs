@@ -1,10 +1,10 @@
 //! The supervisor of the driver thread.
 //!
-//! | the driver | then |
-//! |---|---|
-//! | ended because the node stops | the supervisor ends |
-//! | panicked (raft-rs found its invariants broken) | it is started again from what is on disk, at most [`MAX_RESTARTS`] times |
-//! | ended with an error (the disk failed, the log was lost, the cluster refuses the node) | it stays down: the node's session runs out, and proposals are refused with that error |
+//! - If the driver exits because the node is stopping, the supervisor exits too.
+//! - If it panics (raft-rs panics on a violated invariant), it is restarted from the state on disk,
+//!   at most [`MAX_RESTARTS`] times.
+//! - If it returns an error (a disk failure, a lost log, or rejection by the cluster), it stays
+//!   down. The node's session expires, and proposals fail with that error.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -17,33 +17,26 @@ use super::raft::disk_thread::DiskThread;
 use super::raft::fatal_error::FatalError;
 use crate::actor::panic_text;
 
-/// Most restarts of a driver that panicked. More would not help: it would panic again.
+/// The restart limit. A driver that panics this often would most likely panic again.
 pub const MAX_RESTARTS: u32 = 3;
-/// Pause before a restart.
 const RESTART_PAUSE: Duration = Duration::from_millis(500);
 
-/// What the supervisor hears.
 pub enum SupervisorEvent {
-    /// The driver ended.
     Ended(DriverEnd),
-    /// The pause before a restart is over.
+    /// The restart delay has elapsed.
     Restart,
 }
 
-/// How a driver ended.
 pub enum DriverEnd {
-    /// The node stops.
+    /// The node is stopping.
     Stopped,
-    /// It cannot go on.
     Fatal(FatalError),
-    /// It panicked, with this message.
+    /// Contains the panic message.
     Panicked(String),
 }
 
-/// The supervisor.
 pub struct ConsensusSupervisor;
 
-/// What it keeps.
 pub struct ConsensusSupervisorState {
     parts: DriverParts,
 }
@@ -73,18 +66,21 @@ impl Actor for ConsensusSupervisor {
             SupervisorEvent::Ended(DriverEnd::Stopped) => myself.stop(None),
             SupervisorEvent::Ended(_) if shared.stopping() => myself.stop(None),
             SupervisorEvent::Ended(DriverEnd::Fatal(fatal)) => {
-                tracing::error!(error = %fatal, "consensus cannot go on");
+                tracing::error!(error = %fatal, "consensus cannot continue");
                 shared.fail(fatal.to_string());
             }
             SupervisorEvent::Ended(DriverEnd::Panicked(why))
                 if state.parts.settings.restarts >= MAX_RESTARTS =>
             {
-                tracing::error!(error = %why, "consensus panicked again; it stays down");
-                shared.fail(format!("it failed {} times: {why}", MAX_RESTARTS + 1));
+                tracing::error!(error = %why, "consensus driver panicked and reached its restart limit");
+                shared.fail(format!(
+                    "the consensus driver panicked {} times: {why}",
+                    MAX_RESTARTS + 1
+                ));
             }
             SupervisorEvent::Ended(DriverEnd::Panicked(why)) => {
                 state.parts.settings.restarts += 1;
-                tracing::error!(error = %why, "consensus panicked; starting it again");
+                tracing::error!(error = %why, "consensus driver panicked; restarting it");
                 shared.set_live_until(None);
                 myself.send_after(RESTART_PAUSE, || SupervisorEvent::Restart);
             }
@@ -112,7 +108,7 @@ fn start(
             Ok(Err(fatal)) => DriverEnd::Fatal(fatal),
             Err(panic) => DriverEnd::Panicked(panic_text(panic.as_ref())),
         };
-        // When the supervisor has gone, nobody waits for the driver.
+        // Sending fails only if the supervisor has already stopped.
         let _ = supervisor.send_message(SupervisorEvent::Ended(end));
     })?;
     Ok(())

@@ -18,7 +18,7 @@ use crate::id::{Incarnation, NodeId};
 use crate::net::SendError;
 use crate::wire::consensus::{ConsensusAnswer, ConsensusMessage, ConsensusRequest};
 
-/// There is nobody else.
+/// The transport of a single-node cluster.
 struct NoPeers;
 
 impl RaftTransport for NoPeers {
@@ -71,13 +71,13 @@ fn parts(dir: &std::path::Path) -> DriverParts {
 async fn until(what: &str, holds: impl Fn() -> bool) {
     let deadline = soon();
     while !holds() {
-        assert!(Instant::now() < deadline, "waited in vain until {what}");
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
-/// A message that [`ConsensusService`](super::service::ConsensusService) refuses: raft-rs panics on
-/// it.
+/// A message on which raft-rs panics. [`ConsensusService`](super::service::ConsensusService) would
+/// reject it.
 fn poison() -> DriverInput {
     let mut message = RaftMessage::default();
     message.set_msg_type(MessageType::MsgReadIndex);
@@ -104,7 +104,7 @@ async fn a_driver_that_panics_is_started_again_with_its_data_but_not_for_ever() 
     }
     until("it is given up", || shared.failure().is_some()).await;
     let why = shared.failure().unwrap();
-    assert!(why.starts_with("it failed 4 times"), "{why}");
+    assert!(why.starts_with("the consensus driver panicked 4 times"), "{why}");
     actor.stop(None);
     ended.await.unwrap();
 }

@@ -1,39 +1,38 @@
-//! What this node has confirmed to others, noted beside its log. The engine cuts a log off where it
-//! is damaged, and loses what was valid behind. After a power failure that is right, and the engine
-//! cannot tell the two cases apart. This note can: a log that is shorter than the note says has
-//! lost confirmed entries.
+//! A marker file next to a log that records how much of the log was durable.
 //!
-//! The note is written after the sync that it describes, and is not synced itself. So it never says
-//! more than the log had, and after a power failure it may say less. It costs a short write to the
-//! page cache, and no fsync.
+//! On recovery, raft-engine truncates a log at the first corrupt record and discards any valid
+//! records after it. That is correct for a torn write after a power failure, but the engine cannot
+//! distinguish a torn write from corruption. The marker can: a log that ends before the marker has
+//! lost acknowledged entries.
 //!
-//! The state log has such a note too, and uses only its number of writes.
+//! The marker is written after the sync that it describes and is not synced itself. It is therefore
+//! never ahead of the log, although it may lag after a power failure. It costs one small write to
+//! the page cache and no fsync.
+//!
+//! The state store's log also has a marker, and uses only its write count.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-/// Version of the file.
 const FORMAT: u64 = 1;
-/// Its numbers: the format, four of the note, the checksum.
+/// The number of `u64` words in the file: the format version, four fields and a checksum.
 const NUMBERS: usize = 6;
 
-/// How far a log was when it was last durable.
+/// The write count and the hard state of a log at its last sync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Confirmed {
-    /// How often it was written.
+    /// The number of batches written to the log.
     pub writes: u64,
-    /// Of its hard state.
     pub term: u64,
-    /// Of its hard state; 0 for none.
+    /// 0 if the node has not voted in `term`.
     pub vote: u64,
-    /// Of its hard state.
     pub commit: u64,
 }
 
 impl Confirmed {
-    /// Whether a log in this state has all that `before` says. A log without a number of writes was
-    /// begun by a release that did not count them.
+    /// Whether a recovered log with this hard state and `writes` batches contains everything that
+    /// `marker` records. `writes` is `None` for a log from a release that did not count them.
     pub fn has(&self, writes: Option<u64>, before: &Self) -> bool {
         let voted = before.vote == 0 || self.vote == before.vote;
         let knows = self.term > before.term || (self.term == before.term && voted);
@@ -41,11 +40,11 @@ impl Confirmed {
     }
 }
 
-/// The file with the note.
 pub struct Beside(Option<File>);
 
 impl Beside {
-    /// Opens it or makes it, and reads what it says: nothing if it is new, or itself damaged.
+    /// Opens or creates the file and reads its marker, which is `None` if the file is new or
+    /// corrupt.
     pub fn open(path: &Path) -> std::io::Result<(Self, Option<Confirmed>)> {
         let file =
             File::options().read(true).write(true).create(true).truncate(false).open(path)?;
@@ -55,11 +54,12 @@ impl Beside {
         Ok((Self(Some(file)), noted))
     }
 
-    /// Replaces the note. A failure is logged once and ignored: the log works without a note.
+    /// Overwrites the marker. A failure is logged once and otherwise ignored, because the log works
+    /// without a marker.
     pub fn write(&mut self, now: &Confirmed) {
         let Some(file) = &self.0 else { return };
         if let Err(error) = file.write_all_at(&encode(now), 0) {
-            tracing::warn!(%error, "cannot record the length of a log; truncation may go undetected");
+            tracing::warn!(%error, "failed to record the length of a log; truncation may go undetected");
             self.0 = None;
         }
     }

@@ -1,5 +1,5 @@
-//! All of consensus on one node, as one value: events and the time go in, effects come out. The
-//! driver's thread feeds it and carries out its effects; the simulation feeds several of them.
+//! The consensus logic of one node as a sans-I/O state machine: events and the current time go in,
+//! and effects come out. The driver thread runs one core; the simulation runs several.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,66 +28,61 @@ use crate::id::{Incarnation, NodeId};
 use crate::wire::consensus::{ConsensusCommand, ConsensusMessage, LogProposal, RenewalRequest};
 use crate::wire::members::{KeyHash, MemberCommand};
 
-/// How long the leader waits for the outcome of a snapshot that it sent, before it asks the
-/// follower how far its log is. raft-rs sends the follower nothing else until then.
+/// How long the leader waits for the outcome of a snapshot transfer before it probes the follower
+/// again. Until then, raft-rs sends the follower no entries.
 const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(2);
-/// How long the proposal that opens the session is tracked before another one is made.
+/// How long a proposal to open the session may be pending before a new one is made.
 const OPEN_PATIENCE: Duration = Duration::from_secs(10);
 
-/// What a node's consensus is started with.
 #[derive(Debug, Clone)]
 pub struct CoreSettings {
-    /// The Raft member.
     pub raft: RaftSettings,
-    /// Which start of the node this is.
     pub incarnation: Incarnation,
-    /// Length of a session.
     pub session: Duration,
-    /// How long a voter may be down before another node votes in its place.
+    /// How long a voter may be down before another node replaces it.
     pub replace_after: Duration,
     /// The HTTP address to announce.
     pub http: String,
-    /// The public key that this node shows.
+    /// The public key that this node presents.
     pub key: Option<KeyHash>,
-    /// The first command of the cluster, if this node is one of its founders.
+    /// The command that bootstraps the cluster, if this node is an initial member.
     pub founding: Option<MemberCommand>,
-    /// The number of the last proposal in this life of the node, shared by all drivers of it.
+    /// The last proposal number of this incarnation. It survives driver restarts.
     pub numbers: Arc<AtomicU64>,
-    /// How often the driver was restarted in this life. Each driver begins its numbers above those
-    /// of earlier ones, so that it does not take late answers that are meant for them.
+    /// The number of driver restarts in this incarnation. Each driver numbers its renewals and read
+    /// rounds above those of its predecessors, so that it ignores late responses to them.
     pub restarts: u32,
 }
 
-/// What the driver has to do.
+/// An action for the driver to perform.
 #[derive(Debug)]
 pub enum CoreEffect {
-    /// Send a Raft message (to `message.to`).
+    /// Send a Raft message to `message.to`.
     Raft(RaftMessage),
-    /// Send any other message.
+    /// Send a message that is not part of Raft.
     Send(NodeId, ConsensusMessage),
-    /// Publish these changes of the state.
+    /// Publish these state machine changes.
     Changed(Vec<MachineChange>),
-    /// Publish that the group changed, at this log index.
+    /// Report that the group configuration changed at this log index.
     Group(u64, GroupConfig),
-    /// Publish the whole state: a snapshot replaced it. It is in [`ConsensusCore::machine`].
+    /// A snapshot replaced the state: publish all of [`ConsensusCore::machine`].
     Restored,
-    /// A proposal of this node was applied, this long after it was made.
+    /// A local proposal was applied. Contains its number, result and latency.
     Settled(u64, AppliedCommand, Duration),
-    /// A proposal of this node passed its deadline. It may still be applied.
+    /// A local proposal missed its deadline. It may still be applied.
     GivenUp(u64),
-    /// A read of this node may go on, since this index is applied.
+    /// A local read may proceed. Contains its number and the applied index.
     ReadDone(u64, u64),
-    /// A read of this node passed its deadline.
+    /// A local read missed its deadline.
     ReadGivenUp(u64),
-    /// Tell a call of this node about its locks.
+    /// Deliver a lock event to a local call.
     Lock(LockNews),
 }
 
-/// Takes each effect as soon as it is known, in order: messages must leave before anybody waits for
-/// the disk.
+/// Receives each effect in order as soon as it is produced, so that messages are sent without
+/// waiting for the disk.
 pub type EffectSink<'a> = &'a mut dyn FnMut(CoreEffect);
 
-/// Consensus on one node.
 pub struct ConsensusCore<D: RaftDisk> {
     pub(super) me: NodeId,
     incarnation: Incarnation,
@@ -102,23 +97,23 @@ pub struct ConsensusCore<D: RaftDisk> {
     pub(super) shard_proposer: ShardProposer,
     pub(super) lock_client: LockClient,
     pub(super) lease: SessionLease,
-    /// Whether the node is stopping.
     stops: bool,
     pub(super) admission: MemberAdmission,
+    /// The initial configuration, until this node has bootstrapped its log with it.
     pub(super) founds: Option<GroupConfig>,
-    /// Join requests to send, and answers to those of others.
+    /// Outgoing join requests and responses.
     pub(super) join_messages: BTreeMap<NodeId, ConsensusMessage>,
     pub(super) fatal: Option<FatalError>,
-    /// The number of the proposal that opens this node's session, until its outcome is known.
+    /// The number of the pending proposal that opens this node's session.
     pub(super) opening: Option<u64>,
-    /// The term in which this member leads and has applied an entry of its own.
+    /// The current term, if this node is its leader and has applied an entry of that term.
     pub(super) led: Option<u64>,
     pub(super) leader: Option<NodeId>,
     snapshots_sent: BTreeMap<NodeId, Instant>,
 }
 
 impl<D: RaftDisk> ConsensusCore<D> {
-    /// Starts from what the disk held.
+    /// Recovers from the log that was loaded from `disk`.
     pub fn open(settings: &CoreSettings, disk: D, loaded: LoadedLog) -> Result<Self, FatalError> {
         let me = settings.raft.me;
         let founds = settings.raft.founds.clone();
@@ -158,42 +153,37 @@ impl<D: RaftDisk> ConsensusCore<D> {
         Ok(core)
     }
 
-    /// The state machine.
     pub fn machine(&self) -> &StateMachine {
         self.raft.machine()
     }
 
-    /// The node shows another public key from now on.
+    /// Sets the public key with which future sessions are opened.
     pub fn set_key(&mut self, key: KeyHash) {
         self.key = Some(key);
     }
 
-    /// The Raft member.
     pub fn raft(&self) -> &RaftNode<D> {
         &self.raft
     }
 
-    /// Until when this node's own session is live.
+    /// When this node's session lease expires, or `None` if it has no lease.
     pub fn live_until(&self) -> Option<Instant> {
         self.lease.live_until()
     }
 
-    /// Whether this node has no session open.
     pub fn session_ended(&self) -> bool {
         self.lease.session().is_none()
     }
 
-    /// How many proposals of this node are open.
     pub fn open_proposals(&self) -> usize {
         self.proposals.len()
     }
 
-    /// How many log entries the slowest live node is behind, if this member leads.
+    /// On the leader, the number of log entries by which the slowest live node lags.
     pub fn lag(&self) -> Option<u64> {
         Some(self.machine().applied().saturating_sub(self.sessions.slowest()?))
     }
 
-    /// The state of Raft, for people and metrics.
     pub fn status(&self) -> RaftStatus {
         RaftStatus {
             leader: self.raft.leader(),
@@ -209,7 +199,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
         }
     }
 
-    /// Makes a proposal of `bytes` bytes. Its end is reported under the number that this returns.
+    /// Submits a proposal of `bytes` bytes. Returns the number that identifies it in later effects.
     pub fn propose(
         &mut self,
         command: ConsensusCommand,
@@ -220,17 +210,17 @@ impl<D: RaftDisk> ConsensusCore<D> {
         self.proposals.open(command, bytes, deadline, now)
     }
 
-    /// Begins a read. Its end is reported under the number that this returns.
+    /// Starts a linearizable read. Returns the number that identifies it in later effects.
     pub fn read(&mut self, deadline: Instant) -> Result<u64, ProposalsFull> {
         self.reads.open(deadline).ok_or(ProposalsFull)
     }
 
-    /// Takes a Raft message.
     pub fn raft_message(&mut self, message: RaftMessage) -> Result<(), FatalError> {
         if self.may_speak(NodeId(message.from)) { self.raft.step(message) } else { Ok(()) }
     }
 
-    /// Takes any other message. One that makes no sense is dropped, since it may only be late.
+    /// Handles a message that is not part of Raft. An unexpected message is dropped, because it may
+    /// simply be stale.
     pub fn message(&mut self, from: NodeId, message: ConsensusMessage) {
         match message {
             ConsensusMessage::Propose(proposals) if self.raft.leads() => {
@@ -252,7 +242,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
         }
     }
 
-    /// A message could not be sent to a node.
+    /// Reports that a message could not be sent to `node`.
     pub fn unreachable(&mut self, node: NodeId) {
         self.raft.unreachable(node);
         if self.snapshots_sent.remove(&node).is_some() {
@@ -260,7 +250,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
         }
     }
 
-    /// One tick of the clock.
+    /// Advances the logical clock by one tick and handles timeouts.
     pub fn tick(&mut self, now: Instant, sink: EffectSink<'_>) {
         self.raft.tick();
         for number in self.proposals.expire(now) {
@@ -286,7 +276,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
             return;
         }
         for session in self.sessions.expire(now) {
-            tracing::warn!(node = %session.node, "session not renewed: proposing its end");
+            tracing::warn!(node = %session.node, "session was not renewed in time; proposing its expiry");
             let id = self.proposals.next_id();
             if !self
                 .append(&LogProposal { id, command: ConsensusCommand::ExpireSession { session } })
@@ -299,19 +289,18 @@ impl<D: RaftDisk> ConsensusCore<D> {
         self.ask_to_join();
     }
 
-    /// The node stops. Its session ends here at once, and its end is proposed to the cluster. A
-    /// leader hands over.
+    /// Begins shutdown: gives up the session lease immediately and proposes the session's expiry. A
+    /// leader also transfers leadership.
     pub fn close(&mut self, deadline: Instant, now: Instant) {
         self.stops = true;
         if let Some(session) = self.lease.close() {
             let command = ConsensusCommand::ExpireSession { session };
-            // If too many proposals are open, the session ends when it is not renewed.
+            // If too many proposals are pending, the session expires for lack of renewal instead.
             let _ = self.propose(command, 0, deadline, now);
         }
     }
 
-    /// Does all that follows from the events since the last time. Call it after each batch of
-    /// events. An error is fatal.
+    /// Produces all effects of the events since the last flush. Call it after each batch of events.
     pub fn flush(&mut self, now: Instant, sink: EffectSink<'_>) -> Result<(), FatalError> {
         self.found_group()?;
         self.raft.look(&mut |message| sink(CoreEffect::Raft(message)))?;
@@ -392,8 +381,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
         for batch in self.proposals.batches(now) {
             if batch.to == self.me {
                 for proposal in &batch.proposals {
-                    // A proposal that does not fit into the log now is made again, like one that
-                    // was lost.
+                    // If the log cannot accept the proposal now, it is resent like a lost one.
                     let _ = self.append(proposal);
                 }
             } else {
@@ -447,12 +435,12 @@ impl<D: RaftDisk> ConsensusCore<D> {
         Ok(())
     }
 
-    /// Proposes the next changes of shards, if this member leads and some are due.
+    /// On the leader, proposes the next batch of shard changes, if any.
     fn plan_shards(&mut self, now: Instant) {
         let Some(command) = self.shard_proposer.next(self.raft.machine(), now) else { return };
         let id = self.proposals.next_id();
-        tracing::debug!(changes = command.changes.len(), "proposing changes of shards");
-        // What has no room in the log now is planned again at the next tick.
+        tracing::debug!(changes = command.changes.len(), "proposing shard changes");
+        // If the log cannot accept the batch now, it is planned again at the next tick.
         if self.append(&LogProposal { id, command: ConsensusCommand::Shards(Box::new(command)) }) {
             self.shard_proposer.proposed(id, now);
         }
@@ -512,4 +500,4 @@ mod tests;
 
 #[cfg(test)]
 #[path = "term_checks_tests.rs"]
-mod claims_tests;
+mod term_checks_tests;

@@ -5,12 +5,12 @@ use crate::consensus::testnet::{key, put};
 use crate::id::Incarnation;
 use crate::wire::consensus::{JoinVerdict, RequestId, SessionId};
 
-/// Notes what happened to it.
+/// Records the writes that it receives.
 #[derive(Default)]
 pub(super) struct NoteDisk {
     written: std::rc::Rc<std::cell::RefCell<Vec<String>>>,
     submitted: u64,
-    /// How far the disk is, if it is behind.
+    /// Overrides the durable sequence number, to simulate a slow disk.
     slow: std::rc::Rc<std::cell::Cell<Option<u64>>>,
 }
 
@@ -106,12 +106,12 @@ impl CoreFixture {
         effects
     }
 
-    /// The disk takes writes, and is not done with any until it is fast again.
+    /// While `slow` is set, the disk accepts writes but completes none.
     fn slow_disk(&mut self, slow: bool) {
         self.slow.set(slow.then_some(0));
     }
 
-    /// A leader of three, which follower 2 answers.
+    /// The leader of three voters, of which only node 2 responds.
     pub fn leader() -> Self {
         let mut test = Self::new(3);
         for _ in 0..40 {
@@ -127,7 +127,7 @@ impl CoreFixture {
         panic!("it does not lead after 40 ticks");
     }
 
-    /// Node 2 answers what it is asked.
+    /// Responds to a Raft message on behalf of node 2.
     pub fn answer(&mut self, effect: CoreEffect) {
         let CoreEffect::Raft(message) = effect else { return };
         let kind = match message.get_msg_type() {
@@ -372,7 +372,7 @@ fn a_node_that_closes_ends_its_own_session() {
 #[test]
 fn a_node_that_the_cluster_refuses_stands_back() {
     let mut test = CoreFixture::new(1);
-    // A later life of this very node has been here.
+    // A later incarnation of this node has already proposed a command.
     let id = RequestId { node: NodeId(1), incarnation: Incarnation(7), number: 1 };
     for _ in 0..40 {
         test.now += Duration::from_millis(100);
@@ -383,7 +383,7 @@ fn a_node_that_the_cluster_refuses_stands_back() {
         if let Err(fatal) = test.core.flush(now, &mut |_| {}) {
             let text = fatal.to_string();
             assert!(
-                text.contains("refuses this node") && text.contains("data directory"),
+                text.contains("rejected this node") && text.contains("data directory"),
                 "{text}"
             );
             return;

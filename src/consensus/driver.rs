@@ -1,8 +1,7 @@
-//! The driver: one thread that owns a [`ConsensusCore`], feeds it and carries out its effects.
+//! The driver: a thread that owns a [`ConsensusCore`], feeds it inputs and performs its effects.
 //!
-//! It is a thread rather than a task, so that neither a long step of Raft nor a busy control
-//! runtime delays the other. It never waits for the disk, which has a
-//! [thread](crate::consensus::raft::disk_thread) of its own.
+//! It is a thread rather than a task so that a slow Raft step and a busy control runtime cannot
+//! delay each other. Disk writes run on a [separate thread](crate::consensus::raft::disk_thread).
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -26,31 +25,26 @@ use super::shared::LocalReplica;
 use crate::id::NodeId;
 use crate::wire::consensus::ConsensusMessage;
 
-/// Most inputs that are taken before they are acted on. Proposals that are taken together share one
-/// fsync.
+/// The maximum number of inputs handled per step. The proposals of one step share an fsync.
 const MAX_INPUTS: usize = 1024;
-/// How long a stopping driver waits until the cluster agrees that its session is over.
+/// How long a stopping driver waits for its session's expiry to commit.
 const CLOSE_WAIT: Duration = Duration::from_millis(500);
 
-/// What a driver is made of. Kept to make another one if it panics.
+/// Everything needed to create a driver. The supervisor keeps it for restarts.
 #[derive(Clone)]
 pub struct DriverParts {
-    /// The core.
     pub settings: CoreSettings,
-    /// Where the log is.
+    /// The directory of the Raft log.
     pub dir: PathBuf,
-    /// The length of a tick.
     pub tick: Duration,
-    /// The driver's inputs.
     pub inbox: DriverInbox,
-    /// The local copy of the state, which the driver updates.
+    /// The published state, which the driver updates.
     pub shared: Arc<LocalReplica>,
-    /// The other nodes.
     pub transport: Arc<dyn RaftTransport>,
 }
 
 impl DriverParts {
-    /// Reads the log. Blocks on the disk.
+    /// Loads the log and creates the core. Blocks on disk I/O.
     pub fn open(&self) -> Result<ConsensusCore<DiskThread>, FatalError> {
         let (disk, loaded) = EngineDisk::open(&self.dir)?;
         let inbox = self.inbox.clone();
@@ -63,7 +57,6 @@ impl DriverParts {
     }
 }
 
-/// A running driver.
 pub struct ConsensusDriver {
     parts: DriverParts,
     core: ConsensusCore<DiskThread>,
@@ -75,7 +68,6 @@ pub struct ConsensusDriver {
 }
 
 impl ConsensusDriver {
-    /// A driver of this core.
     pub fn new(parts: DriverParts, core: ConsensusCore<DiskThread>) -> Self {
         parts.shared.replace(core.machine());
         Self {
@@ -89,7 +81,7 @@ impl ConsensusDriver {
         }
     }
 
-    /// Runs until the node stops, or until it cannot go on.
+    /// Runs until the node stops or a fatal error occurs.
     pub fn run(mut self) -> Result<(), FatalError> {
         let tick = self.parts.tick;
         let mut next_tick = Instant::now() + tick;
@@ -106,8 +98,8 @@ impl ConsensusDriver {
             }
             let ticks = now >= next_tick;
             if ticks {
-                // After a pause, one tick stands for all that were missed: a healthy leader did
-                // send heartbeats to the others meanwhile.
+                // Missed ticks are coalesced into one. Replaying them after a pause would start an
+                // election although the leader is healthy.
                 next_tick = (next_tick + tick).max(now);
             }
             if self.parts.shared.stopping() && closing.is_none() {
@@ -130,7 +122,7 @@ impl ConsensusDriver {
             DriverInput::Propose(command, bytes, deadline, reply) => {
                 match self.core.propose(command, bytes, deadline, now) {
                     Ok(number) => drop(self.proposals.insert(number, reply)),
-                    // Sending fails only when the caller has gone.
+                    // Sending fails only if the caller has stopped waiting.
                     Err(full) => drop(reply.send(Err(full))),
                 }
             }
@@ -142,7 +134,7 @@ impl ConsensusDriver {
             DriverInput::Peer(from, message) => self.core.message(from, message),
             DriverInput::Lock(ask, reply) => self.ask(ask, reply),
             DriverInput::Locks(most, reply) => {
-                // Sending fails only when the caller has gone.
+                // Sending fails only if the caller has stopped waiting.
                 let _ = reply.send(self.core.machine().locks().view(most));
             }
             DriverInput::Circle(waits, reply) => {
@@ -187,7 +179,7 @@ impl ConsensusDriver {
             self.parts.shared.replace(self.core.machine());
         }
         self.publish();
-        // Callers are told after the local copy shows the change.
+        // Reply only after publishing, so that callers read their own writes.
         done.into_iter().for_each(StepWaiter::tell);
         Ok(())
     }
@@ -211,7 +203,7 @@ impl ConsensusDriver {
     }
 }
 
-/// Carries out the effects of one step.
+/// Performs the effects of one step.
 struct EffectRunner<'a> {
     parts: &'a DriverParts,
     proposals: &'a mut HashMap<u64, ProposeReply>,
@@ -223,7 +215,7 @@ struct EffectRunner<'a> {
     done: Vec<StepWaiter>,
 }
 
-/// A caller to tell after the step.
+/// A reply that is deferred until the step's changes have been published.
 enum StepWaiter {
     Proposal(ProposeReply, super::AppliedCommand),
     Read(ReadReply, u64),
@@ -232,7 +224,7 @@ enum StepWaiter {
 
 impl StepWaiter {
     fn tell(self) {
-        // Sending fails only when the caller has gone.
+        // Sending fails only if the caller has stopped waiting.
         match self {
             Self::Proposal(reply, applied) => drop(reply.send(Ok(applied))),
             Self::Read(reply, index) => drop(reply.send(Ok(index))),
@@ -247,9 +239,9 @@ impl EffectRunner<'_> {
         match effect {
             CoreEffect::Raft(message) => self.send_raft(&message),
             CoreEffect::Send(to, message) => {
-                // It counts as lost: whatever still matters is sent again.
+                // Treat the message as lost. The core resends whatever is still needed.
                 if let Err(error) = self.parts.transport.send(to, &message, Bytes::new()) {
-                    tracing::debug!(%to, %error, "consensus message not sent");
+                    tracing::debug!(%to, %error, "failed to send a consensus message");
                 }
             }
             CoreEffect::Changed(changes) => self.parts.shared.change(changes),
@@ -259,7 +251,7 @@ impl EffectRunner<'_> {
                 voters = ?conf.voters(),
                 outgoing = ?conf.outgoing(),
                 learners = ?conf.learners(),
-                "the group changed"
+                "Raft configuration changed"
             ),
             CoreEffect::Settled(number, applied, open) => {
                 ::metrics::histogram!(metrics::APPLY_SECONDS).record(open.as_secs_f64());
@@ -301,7 +293,7 @@ impl EffectRunner<'_> {
         let bytes = match message.write_to_bytes() {
             Ok(bytes) => Bytes::from(bytes),
             Err(error) => {
-                tracing::error!(%error, "a Raft message could not be encoded");
+                tracing::error!(%error, "failed to encode a Raft message");
                 return;
             }
         };
@@ -309,7 +301,7 @@ impl EffectRunner<'_> {
         for (part, bytes) in frames::split(*self.messages, &bytes) {
             if let Err(error) = self.parts.transport.send(to, &ConsensusMessage::Raft(part), bytes)
             {
-                tracing::debug!(%to, %error, "Raft message not sent");
+                tracing::debug!(%to, %error, "failed to send a Raft message");
                 self.unreachable.push(to);
                 return;
             }

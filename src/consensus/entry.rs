@@ -1,25 +1,22 @@
-//! Log entries as bytes: a format version, then an archive.
+//! The encoding of log entries: a format version byte followed by an rkyv archive.
 
 use crate::wire::consensus::LogProposal;
 use crate::wire::{MalformedMessage, decode, encode};
 
-/// Version of a log entry's bytes, their first byte.
 const VERSION: u8 = 1;
-/// Largest log entry, in bytes. A command is far smaller; the bound keeps a batch of proposals
-/// inside one message.
+/// The size limit of a log entry. Commands are far smaller; the limit keeps a batch of proposals
+/// within one message.
 pub const MAX_ENTRY: usize = 16 << 10;
 
-/// The bytes of a log entry.
 pub fn encode_entry(proposal: &LogProposal) -> Vec<u8> {
     versioned(VERSION, &encode(proposal))
 }
 
-/// Reads a log entry.
 pub fn decode_entry(bytes: &[u8]) -> Result<LogProposal, MalformedMessage> {
     decode("log entry", body("log entry", VERSION, bytes)?)
 }
 
-/// An archive behind the version of its format.
+/// Prefixes `archive` with its format version.
 pub(super) fn versioned(version: u8, archive: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(archive.len() + 1);
     bytes.push(version);
@@ -27,7 +24,7 @@ pub(super) fn versioned(version: u8, archive: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// The archive in these bytes, which must have this version. `what` names them for people.
+/// Checks the version byte and returns the archive after it. `what` names the data in errors.
 pub(super) fn body<'a>(
     what: &'static str,
     version: u8,
@@ -36,10 +33,11 @@ pub(super) fn body<'a>(
     match bytes.split_first() {
         Some((found, rest)) if *found == version => Ok(rest),
         Some((found, _)) => {
-            let why = format!("format version {found}, and this build reads {version}");
+            let why =
+                format!("unsupported format version {found}; this build reads version {version}");
             Err(MalformedMessage { what, why })
         }
-        None => Err(MalformedMessage { what, why: "it is empty".into() }),
+        None => Err(MalformedMessage { what, why: "the data is empty".into() }),
     }
 }
 

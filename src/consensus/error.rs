@@ -1,41 +1,37 @@
-//! The errors of the handle.
+//! Errors returned by the consensus handle.
 
 use super::raft::fatal_error::FatalError;
 
-/// Why a proposal was not (or may not have been) carried out.
+/// Why a proposal or a read did not complete.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// There was no leader, no majority behind it, or a node was behind, until the deadline; it
-    /// may still be done. The text says what is known.
+    /// The deadline passed because there was no leader or no quorum, or because a node was lagging.
+    /// The outcome is indeterminate: the command may still be applied.
     #[error("{0}")]
     NoQuorum(String),
-    /// Too many proposals wait.
-    #[error("too many changes wait for the leader; try again")]
+    #[error("too many changes are waiting for the Raft leader; try again later")]
     Full,
-    /// This node stops.
     #[error("this node is stopping")]
     Stopping,
 }
 
 impl ProposeError {
-    /// Whether trying again later, at this node, can help. After [`ProposeError::NoQuorum`] the
-    /// change may have been made already.
+    /// Whether a later retry on this node can succeed. After [`ProposeError::NoQuorum`], the change
+    /// may already have been applied.
     pub fn is_retryable(&self) -> bool {
         !matches!(self, Self::Stopping)
     }
 }
 
-/// Why consensus could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum ConsensusStartError {
-    /// The node is not one of the cluster.
-    #[error("{0} is not among the nodes of the cluster's configuration")]
+    #[error("node {0} is not listed in the cluster configuration")]
     NotConfigured(crate::id::NodeId),
-    /// An option or an address is not possible.
-    #[error("consensus cannot be configured so: {0}")]
+    /// An option or an address is invalid.
+    #[error("invalid consensus configuration: {0}")]
     Options(String),
-    /// The log, its disk, or Raft itself.
-    #[error("consensus could not be started: {0}")]
+    /// The log could not be loaded, or Raft could not be initialized.
+    #[error("failed to start consensus: {0}")]
     Failed(String),
 }
 

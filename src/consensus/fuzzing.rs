@@ -1,5 +1,5 @@
-//! Entry points for tests that feed malformed bytes to what consensus takes from peers and from
-//! disk. Not part of the API.
+//! Entry points for fuzz tests of the data that consensus reads from peers and from disk. Not part
+//! of the API.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -23,37 +23,35 @@ use crate::wire::consensus::{ConsensusCommand, ConsensusMessage, JoinVerdict, Lo
 use crate::wire::decode;
 
 const ME: NodeId = NodeId(1);
-/// The peer that sends what a [`FuzzedMember`] takes.
+/// The sender of the messages that a [`FuzzedMember`] receives.
 pub const PEER: NodeId = NodeId(2);
 const TICK: Duration = Duration::from_millis(100);
 
-/// The bytes of a log entry.
 pub fn entry(proposal: &LogProposal) -> Vec<u8> {
     entry::encode_entry(proposal)
 }
 
-/// Reads a log entry.
 pub fn read_entry(bytes: &[u8]) -> Result<(), String> {
     entry::decode_entry(bytes).map(drop).map_err(|error| error.to_string())
 }
 
-/// The image of a state in which these entries were applied.
+/// Returns a snapshot of the state after applying `entries`.
 pub fn image(entries: &[Vec<u8>]) -> Vec<u8> {
     let mut machine = StateMachine::default();
     for (index, entry) in (1..).zip(entries) {
-        // What a test made cannot be of a newer build.
+        // An entry that cannot be decoded is skipped.
         let _ = machine.apply(index, entry);
     }
     machine.snapshot()
 }
 
-/// Reads the image of a state, and writes it again.
+/// Restores a snapshot, and checks that the restored state survives a round trip.
 pub fn read_image(bytes: &[u8]) -> Result<(), String> {
     let machine = StateMachine::restore(bytes).map_err(|error| error.to_string())?;
     StateMachine::restore(&machine.snapshot()).map(drop).map_err(|error| error.to_string())
 }
 
-/// Writes a snapshot file of index 7, term 2.
+/// Writes a snapshot file for index 7 and term 2.
 pub fn write_snapshot_file(dir: &Path, image: &[u8]) -> Result<(), String> {
     snapshot_file::write(dir, LogPosition { index: 7, term: 2 }, image).map_err(|e| e.to_string())
 }
@@ -64,7 +62,7 @@ pub fn read_snapshot_file(dir: &Path) -> Result<(), String> {
     read.map(drop).map_err(|error| error.to_string())
 }
 
-/// Opens a log directory as a node does at its start.
+/// Opens a log directory as a starting node would.
 pub fn open_log(dir: &Path) -> Result<(), String> {
     let (disk, loaded) = EngineDisk::open(dir).map_err(|error| error.to_string())?;
     let settings = settings(&[ME]);
@@ -73,7 +71,7 @@ pub fn open_log(dir: &Path) -> Result<(), String> {
         .map_err(|error| error.to_string())
 }
 
-/// Makes a log directory with some entries in it.
+/// Creates a log directory and proposes `entries` commands.
 pub fn make_log(dir: &Path, entries: u64) -> Result<(), String> {
     let (disk, loaded) = EngineDisk::open(dir).map_err(|error| error.to_string())?;
     let mut core = ConsensusCore::open(&settings(&[ME]), ImmediateDisk(disk, 0), loaded)
@@ -82,14 +80,14 @@ pub fn make_log(dir: &Path, entries: u64) -> Result<(), String> {
     for number in 0..entries {
         let command =
             ConsensusCommand::DeleteFunction { user: "alice".into(), name: number.to_string() };
-        // More than may be open at once are refused: so many are not needed.
+        // Proposals beyond the pending limit are rejected, which is harmless here.
         let _ = core.propose(command, 100, now + TICK * 100, now);
         core.flush(now, &mut |_| ()).map_err(|error| error.to_string())?;
     }
     Ok(())
 }
 
-/// A disk that is waited for, and how far it is.
+/// A disk that writes synchronously, with the sequence number of its last write.
 struct ImmediateDisk(EngineDisk, u64);
 
 impl RaftDisk for ImmediateDisk {
@@ -107,7 +105,7 @@ impl RaftDisk for ImmediateDisk {
     }
 }
 
-/// A disk that takes everything and keeps nothing.
+/// A disk that discards all writes.
 struct NullDisk;
 
 impl RaftDisk for NullDisk {
@@ -144,7 +142,7 @@ fn settings(voters: &[NodeId]) -> CoreSettings {
     }
 }
 
-/// Node 1 of three voters, driven without threads, clock or disk.
+/// Node 1 of three voters, driven without threads, a clock or a disk.
 pub struct FuzzedMember {
     core: ConsensusCore<NullDisk>,
     assembler: MessageAssembler,
@@ -152,7 +150,6 @@ pub struct FuzzedMember {
 }
 
 impl FuzzedMember {
-    /// One that has just started.
     pub fn new() -> Result<Self, String> {
         let settings = settings(&[ME, PEER, NodeId(3)]);
         let core = ConsensusCore::open(&settings, NullDisk, LoadedLog::default())
@@ -165,7 +162,7 @@ impl FuzzedMember {
         Ok(member)
     }
 
-    /// One that leads, with the votes and acknowledgements of its peers.
+    /// Creates a member that has been elected leader by its simulated peers.
     pub fn leading() -> Result<Self, String> {
         let mut member = Self::new()?;
         for _ in 0..100 {
@@ -177,23 +174,20 @@ impl FuzzedMember {
         Ok(member)
     }
 
-    /// Whether it leads.
     pub fn leads(&self) -> bool {
         self.core.raft().leads()
     }
 
-    /// Its term.
     pub fn term(&self) -> u64 {
         self.core.raft().term()
     }
 
-    /// The last index of its log.
     pub fn last(&self) -> u64 {
         self.core.raft().log().last()
     }
 
-    /// Takes a message of [`PEER`] and its body, as the network hands them over. `Err` with the
-    /// text for malformed ones, and for those after which the member cannot go on.
+    /// Handles a message from [`PEER`] as the network would deliver it. Fails if the message is
+    /// malformed or causes a fatal error.
     pub fn take(&mut self, head: &[u8], body: Bytes) -> Result<(), String> {
         match decode("consensus message", head).map_err(|error| error.to_string())? {
             ConsensusMessage::Raft(part) => {
@@ -207,14 +201,14 @@ impl FuzzedMember {
         }
     }
 
-    /// Takes the bytes of a Raft message of [`PEER`].
+    /// Handles an encoded Raft message from [`PEER`].
     pub fn raft(&mut self, bytes: &[u8]) -> Result<(), String> {
         let message = message_checks::parse(PEER, ME, bytes).map_err(|error| error.to_string())?;
         self.core.raft_message(message).map_err(|error| error.to_string())?;
         self.flush(false)
     }
 
-    /// One tick of its clock; its peers answer what it sends at it.
+    /// Advances the clock by one tick. The simulated peers respond to the resulting messages.
     pub fn tick(&mut self) -> Result<(), String> {
         self.now += TICK;
         let mut sent = Vec::new();
@@ -247,7 +241,7 @@ impl FuzzedMember {
     }
 }
 
-/// What a peer that is well answers.
+/// The response that a healthy peer would send.
 fn answer(message: &RaftMessage) -> Option<RaftMessage> {
     let mut answer = RaftMessage::default();
     (answer.from, answer.to, answer.term) = (message.to, message.from, message.term);
@@ -268,8 +262,6 @@ fn answer(message: &RaftMessage) -> Option<RaftMessage> {
     Some(answer)
 }
 
-/// The bytes of a Raft message.
 pub fn raft_bytes(message: &RaftMessage) -> Vec<u8> {
-    // Fails only where a required field is missing, and there are none.
-    message.write_to_bytes().unwrap_or_default()
+    message.write_to_bytes().expect("Raft messages have no required fields")
 }

@@ -1,4 +1,4 @@
-//! [`Consensus`], by which the rest of the node uses this component.
+//! [`Consensus`], the handle through which the rest of the node uses this component.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -29,51 +29,44 @@ use crate::wire::consensus::{
 use crate::wire::function::FunctionEntry;
 use crate::wire::members::{ClusterMember, KeyHash};
 
-/// How long a node that is behind may hold back its answer. After that it is asked again, so that a
-/// connection that hangs does not decide.
+/// How long a lagging node may delay its response to `WaitApplied`. The request is then repeated,
+/// so that one stalled connection cannot use up the whole deadline.
 const ASK_FOR: Duration = Duration::from_millis(500);
-/// Pause before a node that did not answer is asked again.
+/// The delay before a `WaitApplied` request is repeated.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
 
-/// Handle of the component. Cheap to clone.
+/// A handle to the consensus component. Cheap to clone.
 #[derive(Clone)]
 pub struct Consensus {
     pub(super) inner: Arc<ConsensusInner>,
 }
 
-/// What all handles of one component share.
 pub(super) struct ConsensusInner {
-    /// This node.
     pub me: NodeId,
-    /// The members until the cluster is founded.
+    /// The members in the configuration file, used until the cluster is bootstrapped.
     pub configured: Vec<ClusterMember>,
-    /// The local copy of the state.
     pub shared: Arc<LocalReplica>,
-    /// Takes what is meant for the driver.
     pub inbox: DriverInbox,
-    /// The other nodes.
     pub transport: Arc<dyn RaftTransport>,
-    /// The driver's supervisor.
     pub actor: ActorRef<SupervisorEvent>,
-    /// The supervisor's task, taken by the first caller that waits for its end.
+    /// The supervisor's task, taken by the first caller of `stop`.
     pub ended: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl Consensus {
-    /// Reads the log, registers with the connections and starts. Returns before there is a leader.
-    /// From then on the node votes or follows, and keeps a session.
+    /// Loads the log, registers the network service and starts the driver, which participates in
+    /// Raft and maintains the node's session. Does not wait for a leader.
     pub async fn start(setup: ConsensusSetup, net: &Net) -> Result<Self, ConsensusStartError> {
         setup.start(net).await
     }
 
-    /// The handle of a running component.
     pub(super) fn new(inner: ConsensusInner) -> Self {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Proposes a command to the leader, whichever node that is, and waits until it is applied
-    /// *here*. It is applied once, even if it has to be sent again to a new leader. A command too
-    /// large for the log is answered with [`CommandResponse::Refused`].
+    /// Proposes a command and waits until it is applied on *this* node. The command is applied at
+    /// most once, even if it is resent to a new leader. A command that is too large for the log
+    /// gets [`CommandResponse::Refused`].
     pub async fn propose(
         &self,
         command: ConsensusCommand,
@@ -82,7 +75,7 @@ impl Consensus {
         let bytes = crate::wire::encode(&command).len();
         if bytes > entry::MAX_ENTRY {
             let most = entry::MAX_ENTRY;
-            let why = format!("the change has {bytes} bytes, and {most} are allowed");
+            let why = format!("the change is too large: {bytes} bytes, but the limit is {most}");
             let index = self.status().applied;
             return Ok(AppliedCommand { index, response: CommandResponse::Refused(why) });
         }
@@ -91,15 +84,15 @@ impl Consensus {
         self.outcome(answer, deadline).await
     }
 
-    /// Waits until this node has applied everything that was committed when this was called
-    /// (ReadIndex). Returns the index that is applied then.
+    /// Waits until this node has applied every entry that was committed before the call (Raft's
+    /// ReadIndex). Returns the applied index.
     pub async fn read_barrier(&self, deadline: Instant) -> Result<u64, ProposeError> {
         let (reply, answer) = oneshot::channel();
         self.put(DriverInput::Read(deadline, reply))?;
         self.outcome(answer, deadline).await
     }
 
-    /// Returns an error while the driver is down or the node stops.
+    /// Fails if the driver has failed or the node is stopping.
     pub(super) fn may_ask(&self) -> Result<(), ProposeError> {
         if self.inner.shared.stopping() {
             return Err(ProposeError::Stopping);
@@ -127,17 +120,18 @@ impl Consensus {
             Ok(Ok(Err(ProposalsFull))) => Err(ProposeError::Full),
             Ok(Err(_)) if self.inner.shared.stopping() => Err(ProposeError::Stopping),
             Ok(Err(_)) | Err(_) => Err(ProposeError::NoQuorum(format!(
-                "no quorum: {}; nothing can be changed until a majority of the voters is back",
+                "no quorum: {}; changes are unavailable until a majority of the voters is \
+                 reachable",
                 self.situation()
             ))),
         }
     }
 
-    /// What is known of the leader and the voters, for the text of an error.
+    /// Describes the leader and the reachability of each voter, for an error message.
     fn situation(&self) -> String {
         let leader = match self.status().leader {
             _ if self.inner.shared.failure().is_some() => "consensus is down on this node".into(),
-            Some(leader) => format!("{leader} leads, but did not confirm in time"),
+            Some(leader) => format!("leader {leader} did not respond in time"),
             None => "no leader is known".into(),
         };
         let voter = |node: NodeId| match self.inner.transport.why_down(node) {
@@ -146,11 +140,10 @@ impl Consensus {
             Some(why) => format!("{node} is not reachable ({why})"),
         };
         let voters: Vec<String> = self.status().voters.into_iter().map(voter).collect();
-        format!("{leader}; of the voters {}", voters.join(", "))
+        format!("{leader}; voters: {}", voters.join(", "))
     }
 
-    /// Waits until every node with a live session has applied `index`, or has lost its session.
-    /// Call it when `index` is applied here.
+    /// Waits until every node with a live session has applied `index` or has lost its session.
     pub async fn wait_applied_everywhere(
         &self,
         index: u64,
@@ -161,7 +154,7 @@ impl Consensus {
         match timeout_at(deadline.into(), here).await {
             Ok(Ok(_)) => {}
             Ok(Err(_)) => return Err(ProposeError::Stopping),
-            Err(_) => return Err(self.behind(self.inner.me, index, "it is this node")),
+            Err(_) => return Err(self.behind(self.inner.me, index, "the local node is lagging")),
         }
         let sessions = self.inner.shared.sessions();
         let others = sessions.values().filter(|session| session.id.node != self.inner.me);
@@ -181,7 +174,7 @@ impl Consensus {
         }
     }
 
-    /// Returns when this session is over, as far as this node has heard.
+    /// Completes when this node has applied the end of `session`.
     async fn ended(&self, session: SessionId) {
         let mut applied = self.applied();
         loop {
@@ -203,7 +196,7 @@ impl Consensus {
             let request = ConsensusRequest::WaitApplied { index, wait_ms };
             let why = match self.inner.transport.request(node, request, until).await {
                 Ok(ConsensusAnswer::Applied(applied)) if applied >= index => return Ok(()),
-                Ok(ConsensusAnswer::Applied(applied)) => format!("it is at {applied}"),
+                Ok(ConsensusAnswer::Applied(applied)) => format!("its applied index is {applied}"),
                 Err(why) => why,
             };
             if Instant::now() + ASK_AGAIN >= deadline {
@@ -214,16 +207,16 @@ impl Consensus {
     }
 
     fn behind(&self, node: NodeId, index: u64, why: &str) -> ProposeError {
-        let what = format!("{node} has not applied log index {index} in time ({why})");
-        ProposeError::NoQuorum(format!("{what}; the change itself is made"))
+        let what = format!("node {node} has not applied log index {index} in time ({why})");
+        ProposeError::NoQuorum(format!("{what}; the change itself is committed"))
     }
 
-    /// A function, from the local copy. It takes nanoseconds, since every call does it.
+    /// Looks up a function in the local replica. This is on the path of every call.
     pub fn function(&self, key: &FunctionKey) -> Option<Arc<FunctionEntry>> {
         self.inner.shared.function(key)
     }
 
-    /// All functions (of one user), in order.
+    /// All functions, or those of `user`, sorted by key.
     pub fn functions(&self, user: Option<&str>) -> Vec<(FunctionKey, Arc<FunctionEntry>)> {
         self.inner.shared.functions(user)
     }
@@ -233,8 +226,8 @@ impl Consensus {
         self.inner.shared.artifact(wasm, engine)
     }
 
-    /// The members and their sessions. Before the cluster is founded, the members of the
-    /// configuration.
+    /// The members and their sessions. Until the cluster is bootstrapped, these are the members in
+    /// the configuration file.
     pub fn members(&self) -> Vec<MemberView> {
         let sessions = self.inner.shared.sessions();
         let members = self.membership();
@@ -260,8 +253,8 @@ impl Consensus {
         }
     }
 
-    /// The members with a live session: the incarnation that has it, and whether the member drains.
-    /// It copies only numbers, since it is used for every call.
+    /// The id, incarnation and drain flag of each member with a live session. Cheaper than
+    /// `members`, because it is on the path of every call.
     pub fn in_service(&self) -> Vec<(NodeId, Incarnation, bool)> {
         let (sessions, members) = (self.inner.shared.sessions(), self.membership());
         let all = members.all().values();
@@ -270,25 +263,24 @@ impl Consensus {
             .collect()
     }
 
-    /// The table of members, as far as this node has heard. It is not founded before there is a
-    /// first leader.
+    /// The local replica of the member table. It is empty until the first leader bootstraps it.
     pub fn membership(&self) -> Arc<MemberTable> {
         self.inner.shared.members().borrow().clone()
     }
 
-    /// The voters, as of the index that this node has applied.
+    /// The voters as of this node's applied index.
     pub fn voters(&self) -> Vec<NodeId> {
         self.status().voters
     }
 
-    /// Whether a node that drains or was removed can be switched off without harm: it does not
-    /// vote, and no change of the voters is under way, as of the index that is applied here.
+    /// Whether a draining or removed node can be shut down safely: as of this node's applied index,
+    /// it is not a voter and no voter change is in progress.
     pub fn drained(&self, node: NodeId) -> bool {
         let status = self.status();
         !status.changing && !status.voters.contains(&node)
     }
 
-    /// Waits until [`Consensus::drained`]; `false` if the deadline passes first.
+    /// Waits until [`Consensus::drained`] holds. Returns `false` if the deadline passes first.
     pub async fn wait_drained(&self, node: NodeId, deadline: Instant) -> bool {
         let mut applied = self.applied();
         loop {
@@ -302,61 +294,58 @@ impl Consensus {
         }
     }
 
-    /// The table of members, and each change of it.
     pub fn watch_membership(&self) -> watch::Receiver<Arc<MemberTable>> {
         self.inner.shared.members()
     }
 
-    /// The node shows another public key from now on; its next session is opened with it.
+    /// Sets the public key with which this node opens its next session.
     pub fn set_key(&self, key: KeyHash) {
         self.inner.shared.set_key(key);
     }
 
-    /// The table of users, as far as this node has heard.
+    /// The local replica of the user table.
     pub fn users(&self) -> Arc<UserTable> {
         self.inner.shared.users().borrow().clone()
     }
 
-    /// The table of users, and each change of it.
     pub fn watch_users(&self) -> watch::Receiver<Arc<UserTable>> {
         self.inner.shared.users()
     }
 
-    /// Whether this node's own session is live now: one atomic load. Without one, a node starts no
-    /// calls and reports no results.
+    /// Whether this node holds an unexpired session lease. Without one, a node starts no calls and
+    /// reports no results. Takes no lock.
     pub fn session_is_live(&self) -> bool {
         self.inner.shared.session_is_live()
     }
 
-    /// The log index that opened this node's session, as far as it has heard. The session may be
-    /// over: see [`Consensus::session_is_live`].
+    /// The log index that opened this node's session, according to the local replica. The lease may
+    /// have expired: see [`Consensus::session_is_live`].
     pub fn session(&self) -> Option<u64> {
         self.session_of(self.inner.me)
     }
 
-    /// The log index that opened a node's session, if it has one, as far as this node has heard.
+    /// The log index that opened the session of `node`, according to the local replica.
     pub fn session_of(&self, node: NodeId) -> Option<u64> {
         self.inner.shared.sessions().get(&node).map(|session| session.id.opened)
     }
 
-    /// The applied index, and each change of it.
+    /// Subscribes to the applied index.
     pub fn applied(&self) -> watch::Receiver<u64> {
         self.inner.shared.applied()
     }
 
-    /// The state of Raft.
     pub fn status(&self) -> RaftStatus {
         self.inner.shared.status()
     }
 
-    /// Why consensus is down while the node runs, if it is: the disk failed, or the log was lost.
-    /// Only a restart of the node helps.
+    /// The fatal error that stopped consensus on this node, such as a disk failure or a lost log.
+    /// Consensus stays down until the node restarts.
     pub fn failure(&self) -> Option<String> {
         self.inner.shared.failure()
     }
 
-    /// Stops the driver and syncs its log. The session ends here at once, and in the cluster if a
-    /// majority answers within `grace`.
+    /// Stops the driver and flushes its log. The session lease is given up immediately. The cluster
+    /// closes the session too if a majority responds within `grace`.
     pub async fn stop(&self, grace: Duration) {
         self.inner.shared.stop();
         // If the inbox is full, the driver notices at its next tick.
@@ -368,7 +357,7 @@ impl Consensus {
         if let Some(ended) = ended
             && tokio::time::timeout(grace, ended).await.is_err()
         {
-            tracing::warn!("the consensus driver did not stop in time; its disk may hang");
+            tracing::warn!("consensus driver did not stop in time; its disk may be stalled");
         }
     }
 }

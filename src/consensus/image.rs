@@ -1,4 +1,4 @@
-//! Snapshots of the state machine as bytes: a format version, then an archive.
+//! The encoding of state machine snapshots: a format version byte followed by an rkyv archive.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,15 +20,13 @@ use crate::wire::shards::{ShardEntry, ShardId};
 use crate::wire::users::UserEntry;
 use crate::wire::{MalformedMessage, decode, encode};
 
-/// Version of a snapshot's bytes, their first byte.
+/// The newest snapshot format.
 const SNAPSHOT_VERSION: u8 = 3;
-/// Version of the snapshots of machines in which no function and no user has settings: older builds read them
-/// too.
+/// The format used while no function or user has settings, so that older builds can read it.
 const PLAIN_VERSION: u8 = 2;
-/// Version of the snapshots of builds that knew no shards; they are still read.
+/// The format of builds without shards and locks. It is read but no longer written.
 const BASE_VERSION: u8 = 1;
 
-/// All that version 1 had.
 #[derive(Archive, Serialize, Deserialize)]
 struct MachineImageV1 {
     applied: u64,
@@ -47,7 +45,7 @@ struct MachineImage {
     locks: LocksImage,
 }
 
-/// With the settings of functions, as JSON, by user and name; those of users have an empty name.
+/// Adds `(user, function name, JSON)` settings. A user's own settings have an empty function name.
 #[derive(Archive, Serialize, Deserialize)]
 struct MachineImageWithSettings {
     image: MachineImage,
@@ -70,7 +68,7 @@ pub fn is_newer(snapshot: &[u8]) -> bool {
 }
 
 impl StateMachine {
-    /// The whole state as bytes.
+    /// Serializes the entire state.
     pub fn snapshot(&self) -> Vec<u8> {
         let (shards, locks) = (self.shards.image(), self.locks.image());
         let image = MachineImage { base: self.base(), shards, locks };
@@ -117,9 +115,9 @@ impl StateMachine {
         }
     }
 
-    /// The state that [`StateMachine::snapshot`] wrote.
+    /// Deserializes the output of [`StateMachine::snapshot`].
     pub fn restore(bytes: &[u8]) -> Result<Self, MalformedMessage> {
-        let what = "snapshot of the state";
+        let what = "state machine snapshot";
         let (whole, settings) = match bytes.split_first() {
             Some((&BASE_VERSION, rest)) => {
                 let (shards, locks) = (Vec::new(), LocksImage::default());
@@ -180,7 +178,7 @@ mod tests {
         let mut bytes = StateMachine::default().snapshot();
         bytes[0] = 9;
         let error = StateMachine::restore(&bytes).unwrap_err().to_string();
-        assert!(error.contains("version 9") && error.contains("reads 3"), "{error}");
+        assert!(error.contains("version 9") && error.contains("reads version 3"), "{error}");
     }
 
     #[test]

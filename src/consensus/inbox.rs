@@ -1,5 +1,6 @@
-//! The driver's inbox, bounded in messages and in bytes. Nobody waits for room in it: own proposals
-//! are refused when it is full, and Raft messages are dropped, since Raft sends them again.
+//! The driver's inbox, bounded by message count and by bytes. Senders never block: when the inbox
+//! is full, local proposals are rejected and Raft messages are dropped, since Raft retransmits
+//! them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,43 +20,38 @@ use super::{AppliedCommand, metrics};
 use crate::id::{CallId, NodeId};
 use crate::wire::consensus::{ConsensusCommand, ConsensusMessage};
 
-/// Messages that may wait for the driver.
 const MAX_WAITING: usize = 4096;
-/// Bytes of peers' messages that may wait for the driver; a larger one is taken when none waits.
+/// The limit on queued Raft message bytes. A larger message is accepted if no other is queued.
 const MAX_BYTES: usize = 64 << 20;
 
-/// Where the end of a proposal is told. It is dropped when the proposal is given up.
+/// The reply channel of a proposal. It is dropped if the proposal times out.
 pub type ProposeReply =
     oneshot::Sender<Result<AppliedCommand, super::raft::proposals::ProposalsFull>>;
-/// Where the end of a read is told.
 pub type ReadReply = oneshot::Sender<Result<u64, super::raft::proposals::ProposalsFull>>;
 
-/// Where the answer to a [`LockRequest`] is told.
 pub enum LockReply {
-    /// A lock, or why not.
     Grant(oneshot::Sender<Result<LockGrant, LockError>>),
-    /// The request is done.
+    /// Signals completion only.
     Done(oneshot::Sender<()>),
 }
 
-/// What the driver is told.
 pub enum DriverInput {
-    /// A proposal of this node, its size and deadline.
+    /// A local proposal, with its encoded size and its deadline.
     Propose(ConsensusCommand, usize, Instant, ProposeReply),
-    /// A read of this node, and its deadline.
+    /// A local read, with its deadline.
     Read(Instant, ReadReply),
-    /// A Raft message, and its size.
+    /// A Raft message, with its encoded size.
     Raft(RaftMessage, usize),
-    /// Another message of a peer.
+    /// A peer's message that is not part of Raft.
     Peer(NodeId, ConsensusMessage),
-    /// A request of one of this node's calls about locks.
+    /// A lock request from a local call.
     Lock(LockRequest, Option<LockReply>),
-    /// A question for at most so many locks.
+    /// Lists at most this many locks.
     Locks(usize, oneshot::Sender<Vec<LockSnapshot>>),
-    /// Waits between calls of this node that the cluster does not know: which of these calls are in
-    /// a circle?
+    /// Finds the calls that are deadlocked, given wait-for edges between local calls that are not
+    /// in the replicated state.
     Circle(BTreeMap<CallId, Vec<CallId>>, oneshot::Sender<Vec<CallId>>),
-    /// Nothing to do but to look whether the node stops, or the disk has more.
+    /// Wakes the driver to check for shutdown or for completed disk writes.
     Wake,
 }
 
@@ -74,7 +70,7 @@ impl DriverInput {
     }
 }
 
-/// The inbox; the driver that holds the receiving side may be replaced by another one.
+/// The receiver is shared so that a restarted driver can take it over.
 #[derive(Clone)]
 pub struct DriverInbox {
     sender: SyncSender<DriverInput>,
@@ -83,13 +79,12 @@ pub struct DriverInbox {
 }
 
 impl DriverInbox {
-    /// An empty one.
     pub fn new() -> Self {
         let (sender, receiver) = sync_channel(MAX_WAITING);
         Self { sender, receiver: Arc::new(Mutex::new(receiver)), bytes: Arc::default() }
     }
 
-    /// Puts something in; false if it does not fit.
+    /// Enqueues an input. Returns `false` if the inbox is full.
     pub fn put(&self, input: DriverInput) -> bool {
         let bytes = input.bytes();
         let before = self.bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -101,7 +96,7 @@ impl DriverInbox {
         false
     }
 
-    /// Puts in a request about locks, or returns it when the inbox is full.
+    /// Enqueues a lock request, or returns it if the inbox is full.
     pub fn put_lock(
         &self,
         ask: LockRequest,
@@ -114,14 +109,14 @@ impl DriverInbox {
         }
     }
 
-    /// Puts a peer's message in, or drops it.
+    /// Enqueues a peer's message, or drops and counts it if the inbox is full.
     pub fn put_or_drop(&self, input: DriverInput) {
         if !self.put(input) {
             ::metrics::counter!(metrics::DROPPED).increment(1);
         }
     }
 
-    /// Takes what is there, at most `most`; waits for the first at most `wait`.
+    /// Dequeues at most `limit` inputs, waiting up to `timeout` for the first.
     pub fn take(&self, wait: Duration, most: usize) -> Vec<DriverInput> {
         let receiver = self.receiver.lock();
         let mut inputs = Vec::new();

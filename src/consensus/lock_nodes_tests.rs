@@ -1,4 +1,4 @@
-//! Global locks on real logs and drivers, connected in memory.
+//! Tests of global locks with real logs and drivers and an in-memory transport.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ fn key(name: &str) -> StateKey {
 async fn ready(nodes: u64) -> TestCluster {
     let cluster = TestCluster::start(nodes, 10_000).await;
     cluster.ready().await;
-    cluster.until("shards are founded", |c| !c.node(1).shards().is_empty()).await;
+    cluster.until("the shards are created", |c| !c.node(1).shards().is_empty()).await;
     cluster
 }
 
@@ -35,7 +35,7 @@ fn lock(
     })
 }
 
-/// Waits until so many requests stand in line for a key, as a node knows.
+/// Waits until `node` sees `count` requests queued for the lock.
 async fn in_line(node: &Consensus, name: &str, count: usize) {
     let deadline = soon();
     loop {
@@ -49,7 +49,7 @@ async fn in_line(node: &Consensus, name: &str, count: usize) {
     }
 }
 
-/// Records what it is told.
+/// Records the lock events that it receives.
 #[derive(Default)]
 struct LockNewsLog(Mutex<Vec<String>>);
 

@@ -1,6 +1,6 @@
 //! The replicated state machine: functions, artifacts, sessions, and the tables of members, users,
-//! shards and locks. Pure and deterministic: every node applies the same entries at the same
-//! indexes, and so has the same state.
+//! shards and locks. It is deterministic, so nodes that have applied the same log prefix have the
+//! same state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use super::raft::dedup::{ProposalStatus, RecentAnswers};
 use super::raft::group_config::GroupConfig;
 use super::shards::table::{ShardJudge, ShardTable};
 use crate::id::{BlobHash, FunctionKey, Incarnation, NodeId};
+use crate::plural::counted;
 use crate::wire::MalformedMessage;
 use crate::wire::consensus::{
     CommandResponse, ConsensusCommand, LogProposal, RequestId, SessionId,
@@ -23,33 +24,28 @@ use crate::wire::function::{FunctionEntry, FunctionPut, FunctionSettings};
 use crate::wire::members::{KeyHash, MemberCommand};
 use crate::wire::users::UserCommand;
 
-/// Most bytes of the function registry. Every node has it in memory, and each snapshot contains all
-/// of it.
+/// The size limit of the function registry, which every node keeps in memory and every snapshot
+/// contains.
 pub const MAX_REGISTRY: usize = 32 << 20;
-/// Most artifacts that are recorded; a new one replaces the oldest.
+/// Beyond this limit, recording an artifact evicts the oldest one.
 pub const MAX_ARTIFACTS: usize = 50_000;
-/// Most nodes that one function may be pinned to.
 pub const MAX_PIN: usize = 256;
-/// Longest HTTP address announced, in bytes.
 pub const MAX_HTTP: usize = 256;
-/// Bytes that a function counts in the registry beside its names and pins.
+/// The fixed cost of a registry entry, in addition to its names, pinned nodes and settings.
 const ENTRY_WEIGHT: usize = 160;
 
-/// A live session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LiveSession {
-    /// Its name.
     pub id: SessionId,
     /// The HTTP address that the node announced.
     pub http: String,
 }
 
-/// What the machine remembers of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct NodeRecord {
     pub(super) answers: RecentAnswers,
     pub(super) session: Option<LiveSession>,
-    /// The birth of the node's log, known from its first session on.
+    /// The id of the node's log, recorded when it opens its first session.
     pub(super) birth: Option<u64>,
 }
 
@@ -59,43 +55,33 @@ impl NodeRecord {
     }
 }
 
-/// A change of the state, for the local copy and for those who watch sessions.
+/// A change to the state machine, used to update the local replica and to track sessions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MachineChange {
-    /// A function was registered, or removed if there is no entry.
+    /// A function was registered, or deleted if the entry is `None`.
     Function(FunctionKey, Option<Arc<FunctionEntry>>),
-    /// An artifact was recorded.
     Artifact(BlobHash, u64, BlobHash),
-    /// An artifact was forgotten.
     ArtifactGone(BlobHash, u64),
-    /// A session began.
     Opened(LiveSession),
-    /// A session ended.
     Ended(SessionId),
-    /// The table of members changed.
     Members(Arc<MemberTable>),
-    /// The table of users changed.
     Users(Arc<UserTable>),
-    /// The table of shards changed.
     Shards(Arc<ShardTable>),
-    /// A global lock was granted or ended.
+    /// A global lock was granted, released or rejected.
     Lock(LockChange),
 }
 
-/// A log entry that was applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppliedEntry {
     /// The request that proposed it.
     pub id: RequestId,
-    /// The index at which it was applied first.
+    /// The index at which the proposal was first applied.
     pub index: u64,
-    /// The answer.
     pub response: CommandResponse,
-    /// What it changed; empty if it had been applied before.
+    /// Empty for a duplicate proposal.
     pub changes: Vec<MachineChange>,
 }
 
-/// The state.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct StateMachine {
     pub(super) applied: u64,
@@ -111,47 +97,41 @@ pub struct StateMachine {
 }
 
 impl StateMachine {
-    /// The index applied last.
     pub fn applied(&self) -> u64 {
         self.applied
     }
 
-    /// All functions, in order.
     pub fn functions(&self) -> &BTreeMap<FunctionKey, Arc<FunctionEntry>> {
         &self.functions
     }
 
-    /// All artifacts: module, engine, artifact.
+    /// The module hash, engine and artifact hash of each recorded artifact.
     pub fn artifacts(&self) -> impl Iterator<Item = (BlobHash, u64, BlobHash)> {
         self.artifacts.iter().map(|((wasm, engine), (_, artifact))| (*wasm, *engine, *artifact))
     }
 
-    /// All live sessions, by node.
     pub fn sessions(&self) -> impl Iterator<Item = &LiveSession> {
         self.nodes.values().filter_map(|node| node.session.as_ref())
     }
 
-    /// The session of a node.
     pub fn session(&self, node: NodeId) -> Option<&LiveSession> {
         self.nodes.get(&node)?.session.as_ref()
     }
 
-    /// The birth of a node's log, if the node ever had a session.
+    /// The id of a node's log, if the node has ever had a session.
     pub fn birth(&self, node: NodeId) -> Option<u64> {
         self.nodes.get(&node)?.birth
     }
 
-    /// The members of the cluster.
     pub fn members(&self) -> &Arc<MemberTable> {
         &self.members
     }
 
-    /// The users of the cluster.
     pub fn users(&self) -> &Arc<UserTable> {
         &self.users
     }
 
-    /// The index and answer of a proposal, if it was applied.
+    /// The log index and the response of a proposal, if it is in the deduplication window.
     pub fn answer(&self, id: RequestId) -> Option<(u64, CommandResponse)> {
         match self.nodes.get(&id.node)?.answers.seen(id) {
             ProposalStatus::Before(index, response) => Some((index, response)),
@@ -159,44 +139,41 @@ impl StateMachine {
         }
     }
 
-    /// Which node owns which shard.
     pub fn shards(&self) -> &Arc<ShardTable> {
         &self.shards
     }
 
-    /// The global locks.
     pub fn locks(&self) -> &LockTable {
         &self.locks
     }
 
-    /// What the state says of the nodes, for choosing the voters.
+    /// The health of each node according to the replicated state, for choosing voters.
     pub fn standings(&self) -> NodeStandings {
         voters::standings(&self.conf, &self.members, |node| self.session(node).is_some())
     }
 
-    /// Who votes and who follows.
     pub fn conf(&self) -> &GroupConfig {
         &self.conf
     }
 
-    /// The state of a new group.
+    /// The initial state of a new group.
     pub fn begin(index: u64, conf: GroupConfig) -> Self {
         Self { applied: index, conf, ..Self::default() }
     }
 
-    /// Applies the entry at `index`, which changed the group to `conf`.
+    /// Applies the configuration change at `index`.
     pub fn reconfigure(&mut self, index: u64, conf: GroupConfig) {
         self.applied = index;
         self.conf = conf;
     }
 
-    /// Applies an entry that changes nothing (a new leader's first).
+    /// Applies a no-op entry, such as the first entry of a new leader.
     pub fn skip(&mut self, index: u64) {
         self.applied = index;
     }
 
-    /// Applies the entry at `index`. An error means that a newer build wrote the entry: if this
-    /// node went on, its state would differ from that of the others.
+    /// Applies the entry at `index`. An error means that a newer build wrote the entry. It is
+    /// fatal, because skipping the entry would make this node's state diverge.
     pub fn apply(&mut self, index: u64, entry: &[u8]) -> Result<AppliedEntry, MalformedMessage> {
         let LogProposal { id, command } = entry::decode_entry(entry)?;
         self.applied = index;
@@ -212,12 +189,12 @@ impl StateMachine {
             }
             ProposalStatus::Stale => refused(self.stale(id)),
             ProposalStatus::Fresh if self.members.was_removed(id.node) => {
-                refused(format!("{} was removed from the cluster", id.node))
+                refused(format!("node {} was removed from the cluster", id.node))
             }
             ProposalStatus::Fresh
                 if !self.nodes.contains_key(&id.node) && self.nodes.len() >= MAX_NODES =>
             {
-                refused(format!("a cluster has at most {MAX_NODES} nodes"))
+                refused(format!("a cluster can have at most {MAX_NODES} nodes"))
             }
             ProposalStatus::Fresh => {
                 let mut changes = Vec::new();
@@ -237,12 +214,12 @@ impl StateMachine {
         let newest = self.nodes.get(&id.node).map_or(Incarnation(0), |n| n.answers.incarnation());
         if id.incarnation < newest {
             format!(
-                "{} has started as {newest} before, and this is {}: its data directory was lost \
-                 or is an old copy",
+                "node {} previously ran as incarnation {newest}, but is now {}: its data \
+                 directory was lost or restored from an old copy",
                 id.node, id.incarnation
             )
         } else {
-            format!("proposal {} of {} is too old", id.number, id.node)
+            format!("proposal {} from node {} is too old", id.number, id.node)
         }
     }
 
@@ -274,7 +251,7 @@ impl StateMachine {
             }
             ConsensusCommand::OpenSession { node, incarnation, http, key, birth } => {
                 if node != id.node || incarnation != id.incarnation {
-                    return CommandResponse::Refused("a node opens its own session only".into());
+                    return CommandResponse::Refused("a node can only open its own session".into());
                 }
                 let session =
                     LiveSession { id: SessionId { node, incarnation, opened: index }, http };
@@ -332,8 +309,8 @@ impl StateMachine {
         response
     }
 
-    /// Forgets nodes that are no longer members. The answers to the proposer stay until this
-    /// proposal is noted too.
+    /// Closes the sessions of removed nodes and deletes their records. The proposer's record is
+    /// kept, because the response to this proposal has yet to be added to it.
     fn forget_removed(&mut self, proposer: NodeId, changes: &mut Vec<MachineChange>) {
         let members = self.members.clone();
         for (node, record) in &mut self.nodes {
@@ -347,7 +324,6 @@ impl StateMachine {
         self.update_shards(proposer, changes, ShardTable::keep_members);
     }
 
-    /// What changes of shards are judged by.
     fn judge<'a>(&'a self, proposer: NodeId, live: &'a dyn Fn(NodeId) -> bool) -> ShardJudge<'a> {
         ShardJudge { members: &self.members, live, proposer }
     }
@@ -368,7 +344,7 @@ impl StateMachine {
         updated
     }
 
-    /// Ends the locks of the sessions that ended by these changes.
+    /// Releases the locks of the sessions that ended in `changes`.
     fn end_locks_of_sessions(&mut self, index: u64, changes: &mut Vec<MachineChange>) {
         let over = |change: &MachineChange| match change {
             MachineChange::Ended(session) => Some(*session),
@@ -415,7 +391,7 @@ impl StateMachine {
         };
         if entry.options.pin.len() > MAX_PIN {
             return CommandResponse::Refused(format!(
-                "a function is pinned to at most {MAX_PIN} nodes"
+                "a function can be pinned to at most {MAX_PIN} nodes"
             ));
         }
         if let Err(why) = self.within_quota(&key, entry.size) {
@@ -425,7 +401,7 @@ impl StateMachine {
         let after = self.weight - old + weight(&key, &entry);
         if after > MAX_REGISTRY {
             let mib = MAX_REGISTRY >> 20;
-            let why = format!("the registry is full ({mib} MiB); delete functions first");
+            let why = format!("the function registry is full ({mib} MiB); delete unused functions");
             return CommandResponse::Refused(why);
         }
         self.weight = after;
@@ -436,7 +412,7 @@ impl StateMachine {
         CommandResponse::Done
     }
 
-    /// Whether the user may register this function too.
+    /// Checks that registering a function of `size` bytes stays within the user's quotas.
     fn within_quota(&self, key: &FunctionKey, size: u64) -> Result<(), String> {
         let Some(quotas) = self.users.get(key.user.as_str()).map(|user| user.quotas) else {
             return Ok(());
@@ -445,13 +421,14 @@ impl StateMachine {
         let (count, bytes) =
             others.fold((1u32, size), |(n, sum), (_, e)| (n + 1, sum.saturating_add(e.size)));
         if quotas.functions > 0 && count > quotas.functions {
-            let most = quotas.functions;
-            return Err(format!("quota: {} may register {most} functions", key.user));
+            let limit = counted(quotas.functions, "function");
+            return Err(format!("quota exceeded: user {} can register at most {limit}", key.user));
         }
         if quotas.bytes > 0 && bytes > quotas.bytes {
             let most = quotas.bytes;
             return Err(format!(
-                "quota: the functions of {} would have {bytes} bytes, and {most} are allowed",
+                "quota exceeded: the functions of user {} would total {bytes} bytes, but the \
+                 limit is {most}",
                 key.user
             ));
         }
@@ -491,13 +468,16 @@ impl StateMachine {
     ) -> CommandResponse {
         if session.http.len() > MAX_HTTP {
             return CommandResponse::Refused(format!(
-                "an HTTP address has at most {MAX_HTTP} bytes"
+                "the HTTP address is longer than {MAX_HTTP} bytes"
             ));
         }
         let id = session.id;
         if self.birth(id.node).is_some_and(|known| known != birth) {
-            let why =
-                format!("{} had another log: its data directory was lost or replaced", id.node);
+            let why = format!(
+                "node {} previously had a different Raft log: its data directory was lost \
+                     or replaced",
+                id.node
+            );
             return CommandResponse::Refused(why);
         }
         match Arc::make_mut(&mut self.members).opens(id.node, key) {
@@ -507,8 +487,8 @@ impl StateMachine {
         }
         let record = self.nodes.entry(id.node).or_insert_with(|| NodeRecord::new(id.incarnation));
         record.birth = Some(birth);
-        // A node that missed the answer to its first attempt proposes again. That must not end the
-        // session that it has by then.
+        // A node that missed the response to its first attempt proposes again. The retry must not
+        // close the session that the first attempt opened.
         let same_life = |old: &LiveSession| old.id.incarnation == id.incarnation;
         if record.session.as_ref().is_some_and(same_life) {
             return CommandResponse::Done;
@@ -531,7 +511,7 @@ impl StateMachine {
     }
 }
 
-/// Bytes that a function counts in the registry.
+/// The number of bytes that a function counts towards the registry's size limit.
 pub(super) fn weight(key: &FunctionKey, entry: &FunctionEntry) -> usize {
     let names = key.user.as_str().len() + key.name.as_str().len();
     let settings = match *entry.settings == FunctionSettings::default() {

@@ -101,7 +101,7 @@ fn a_new_life_ends_the_session_of_the_old_one_and_an_old_life_is_refused() {
         CommandResponse::Refused(why) => why,
         other => panic!("{other:?}"),
     };
-    assert!(why.contains("n2 has started as i3 before, and this is i2"), "{why}");
+    assert!(why.contains("n2 previously ran as incarnation i3, but is now i2"), "{why}");
     assert_eq!(machine.session(NodeId(2)), Some(&opened));
     let foreign = apply(&mut machine, 8, request(1, 1, 1), open(2, 4));
     assert!(matches!(foreign.response, CommandResponse::Refused(_)), "n1 opened a session of n2");
@@ -148,7 +148,11 @@ fn the_last_artifact_recorded_counts_and_their_number_is_bounded() {
     }
     let outcome = apply(&mut machine, 4, request(1, 1, 3), record(2, 102));
     assert_eq!(machine.artifacts().count(), MAX_ARTIFACTS);
-    assert_eq!(outcome.changes[1], MachineChange::ArtifactGone(hash(1), 9), "the oldest gives way");
+    assert_eq!(
+        outcome.changes[1],
+        MachineChange::ArtifactGone(hash(1), 9),
+        "the oldest is evicted"
+    );
 }
 
 #[test]

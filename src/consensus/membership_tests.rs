@@ -1,4 +1,4 @@
-//! Nodes that come and go, with real logs and drivers, connected in memory.
+//! Tests of membership changes with real logs and drivers and an in-memory transport.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,14 +11,14 @@ use crate::wire::consensus::CommandResponse;
 use crate::wire::members::MemberCommand;
 use crate::wire::shards::ShardEntry;
 
-/// Often: joiners begin behind what was compacted.
+/// Small, so that joining nodes need a snapshot.
 const SNAPSHOTS: u64 = 50;
 
 fn remove(id: u64) -> MemberCommand {
     MemberCommand::Remove { node: NodeId(id) }
 }
 
-/// A client that puts one function after the other, until told to stop.
+/// A client that registers functions in a loop until it is stopped.
 struct UploadClient {
     stop: Arc<AtomicBool>,
     task: tokio::task::JoinHandle<(u64, Duration)>,
@@ -42,7 +42,7 @@ impl UploadClient {
         Self { stop, task }
     }
 
-    /// How many it put, and the longest that one took.
+    /// Returns the number of uploads and their maximum latency.
     async fn end(self) -> (u64, Duration) {
         self.stop.store(true, Ordering::Relaxed);
         self.task.await.unwrap()
@@ -54,7 +54,8 @@ async fn until_voters(cluster: &TestCluster, at: u64, count: usize) {
     cluster.until(&what, |cluster| cluster.voters(at).len() == count).await;
 }
 
-/// One at a time, while a client changes the registry: none of its changes is lost or refused.
+/// Nodes join and leave one at a time while a client changes the registry. No change is lost or
+/// rejected.
 #[tokio::test(flavor = "multi_thread")]
 async fn from_one_node_to_seven_and_back_to_three_under_load() {
     let mut cluster = TestCluster::start(1, SNAPSHOTS).await;
@@ -64,7 +65,7 @@ async fn from_one_node_to_seven_and_back_to_three_under_load() {
         let id = cluster.join(1).await;
         assert_eq!(id, NodeId(count));
         until_voters(&cluster, 1, voters).await;
-        cluster.until("the node is at home", |c| c.node(count).session_is_live()).await;
+        cluster.until("the new node has a session", |c| c.node(count).session_is_live()).await;
     }
     for (gone, voters) in [(2, 5), (3, 5), (4, 3), (5, 3)] {
         assert_eq!(cluster.change(1, remove(gone)).await, CommandResponse::Done);

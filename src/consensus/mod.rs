@@ -1,26 +1,27 @@
-//! What all nodes agree on, by Raft: members, users, sessions, functions, the hashes of compiled
-//! modules, the owners of shards, and global locks.
+//! The cluster metadata, replicated with Raft: members, users, sessions, functions, the hashes of
+//! compiled modules, shard assignments and global locks.
 //!
 //! ```text
 //! Consensus (handle) ─▶ DriverInbox ─▶ ConsensusDriver (thread) ─▶ ConsensusCore
 //!      ▲                                     │
 //!      └─────────── LocalReplica ◀───────────┘
 //! ```
-//! Reads go to the `LocalReplica` and do not ask the driver. The `ConsensusCore` has a `RaftNode`
-//! (raft-rs, its log and the `StateMachine`), this node's `OpenProposals`, `OpenReads` and
-//! `SessionLease`, and what only the leader remembers, such as `LeaderSessions`. It and everything
-//! below it are pure. `actor` supervises the driver's thread.
+//! Reads are served from the `LocalReplica` without involving the driver, so they may be stale
+//! unless they follow a read barrier. The `ConsensusCore` contains a `RaftNode` (raft-rs, its log
+//! and the `StateMachine`), this node's `PendingProposals`, `PendingReads` and `SessionLease`, and
+//! leader-only state such as `LeaderSessions`. The core and its components perform no I/O. `actor`
+//! supervises the driver thread.
 //!
-//! | folder | what it decides |
+//! | directory | responsibility |
 //! |---|---|
-//! | [`raft`] | what is in the log: one member of the group, its disk, messages and proposals |
-//! | [`membership`] | who belongs to the cluster, who votes, and who may use it |
-//! | [`sessions`] | which nodes count as alive |
-//! | [`shards`] | which node owns which shard of the state |
-//! | [`locks`] | who holds which global lock, and which calls would wait for ever |
+//! | [`raft`] | log replication, storage, proposals and linearizable reads |
+//! | [`membership`] | members, voters and users |
+//! | [`sessions`] | node liveness |
+//! | [`shards`] | the primary and the replicas of each state shard |
+//! | [`locks`] | global locks and deadlock detection |
 //!
-//! More replicated state is a command in `src/wire`, a table with an `apply` that `machine` calls,
-//! and a part of the snapshot in `image`.
+//! To replicate a new kind of state, add a command in `src/wire`, a table with an `apply` method
+//! that `machine` calls, and a field in `snapshot`.
 
 mod actor;
 pub(crate) mod confirmed;
@@ -66,59 +67,51 @@ use crate::id::{Incarnation, NodeId};
 use crate::wire::consensus::CommandResponse;
 use crate::wire::members::KeyHash;
 
-/// A command that was applied, at this log index, with this answer.
+/// The log index at which a command was applied, and the state machine's response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppliedCommand {
-    /// Log index.
     pub index: u64,
-    /// What the state machine answered.
     pub response: CommandResponse,
 }
 
-/// One member as consensus knows it.
+/// A cluster member, as seen by this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberView {
-    /// Which.
     pub node: NodeId,
-    /// Whether it votes.
     pub voter: bool,
-    /// Whether it leads, as this node believes.
+    /// Whether this node believes that the member is the leader.
     pub leader: bool,
-    /// Whether it has (nearly) all that was committed; only the leader knows.
+    /// Whether the member has (nearly) all committed entries. `None` unless this node is the
+    /// leader.
     pub caught_up: Option<bool>,
-    /// QUIC address.
     pub quic: String,
-    /// HTTP address, as it announced it.
+    /// The HTTP address that the member announced.
     pub http: String,
-    /// The public keys that it may show; empty while the cluster knows none.
+    /// The public keys that the member may present. Empty until the cluster has recorded one.
     pub keys: Vec<KeyHash>,
-    /// Whether it is in drain mode: new calls run on other nodes.
+    /// Whether the member is in drain mode, in which new calls run on other nodes.
     pub draining: bool,
-    /// Incarnation of its live session, if it has one.
+    /// The incarnation that holds the member's live session, if any.
     pub session: Option<Incarnation>,
 }
 
-/// The state of Raft, for people and metrics.
+/// The Raft state of this node, for status output and metrics.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RaftStatus {
-    /// Who leads, as this node believes.
+    /// The leader, as far as this node knows.
     pub leader: Option<NodeId>,
-    /// Term.
     pub term: u64,
-    /// Commit index.
     pub commit: u64,
-    /// Applied index.
     pub applied: u64,
-    /// First index still in the log.
+    /// The first index that has not been compacted.
     pub first: u64,
-    /// Who votes, as of the applied index; while a change is under way, who will.
+    /// The voters as of the applied index. In a joint configuration, the incoming voters.
     pub voters: Vec<NodeId>,
-    /// Who follows only.
     pub learners: Vec<NodeId>,
-    /// Whether a change of the voters is under way.
+    /// Whether the group is in a joint configuration.
     pub changing: bool,
-    /// The followers that have (nearly) all that was committed, if this node leads.
+    /// The members that have (nearly) all committed entries. `None` unless this node is the leader.
     pub caught_up: Option<Vec<NodeId>>,
-    /// Why a change of the voters that is due cannot be made now, if this node leads.
+    /// On the leader, the reason why a required voter change is blocked.
     pub waits: Option<String>,
 }

@@ -1,4 +1,5 @@
-//! Takes the messages and requests of peers. Bytes that are not a valid message end the connection.
+//! The network service that receives consensus messages and requests from peers. A malformed
+//! message closes the connection.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,12 +19,11 @@ use crate::net::{Inbound, Peer, Replier};
 use crate::wire::consensus::{ConsensusAnswer, ConsensusMessage, ConsensusRequest, MAX_PROPOSALS};
 use crate::wire::{MalformedMessage, decode};
 
-/// Requests of peers that may wait here at once; more are left unanswered.
+/// The limit on concurrent `WaitApplied` requests. Further requests get no response.
 const MAX_WAITS: usize = 4096;
-/// Longest wait of a peer's request.
+/// The limit on the wait time that a peer may request.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
-/// Takes the messages and requests of peers.
 pub struct ConsensusService {
     me: NodeId,
     inbox: DriverInbox,
@@ -34,12 +34,11 @@ pub struct ConsensusService {
 }
 
 impl ConsensusService {
-    /// The service of node `me`.
     pub fn new(me: NodeId, inbox: DriverInbox, shared: Arc<LocalReplica>, runtime: Handle) -> Self {
         Self { me, inbox, shared, assemblers: Mutex::default(), waits: Arc::default(), runtime }
     }
 
-    /// Takes a message that came over connection `link`.
+    /// Handles a message that arrived on connection `link`.
     pub fn take(
         &self,
         from: NodeId,
@@ -57,7 +56,10 @@ impl ConsensusService {
                 }
             }
             ConsensusMessage::Propose(proposals) if proposals.len() > MAX_PROPOSALS => {
-                let why = format!("{} proposals, and {MAX_PROPOSALS} are allowed", proposals.len());
+                let why = format!(
+                    "batch of {} proposals exceeds the limit of {MAX_PROPOSALS}",
+                    proposals.len()
+                );
                 return Err(MalformedMessage { what: "consensus message", why });
             }
             other => self.inbox.put_or_drop(DriverInput::Peer(from, other)),
@@ -65,7 +67,7 @@ impl ConsensusService {
         Ok(())
     }
 
-    /// Answers a request; `None` when too many wait.
+    /// Returns a future for the response, or `None` if too many requests are pending.
     pub fn answer(
         &self,
         request: ConsensusRequest,
@@ -76,14 +78,14 @@ impl ConsensusService {
         Some(async move {
             let _place = place;
             let wait = Duration::from_millis(wait_ms).min(MAX_WAIT);
-            // Also after a timeout the answer says how far this node is.
+            // After a timeout, the response still reports the applied index.
             let _ = tokio::time::timeout(wait, applied.wait_for(|now| *now >= index)).await;
             ConsensusAnswer::Applied(*applied.borrow())
         })
     }
 }
 
-/// One of the [`MAX_WAITS`].
+/// Counts one request towards [`MAX_WAITS`].
 struct RequestPermit(Arc<AtomicUsize>);
 
 impl RequestPermit {

@@ -26,39 +26,35 @@ use crate::id::{Incarnation, NodeId};
 use crate::net::{Net, ServiceId};
 use crate::wire::members::{KeyHash, MemberCommand};
 
-/// Shortest tick: with a shorter one, a busy machine would hold elections all the time.
+/// With a shorter tick, a busy machine would hold elections constantly.
 const MIN_TICK: Duration = Duration::from_millis(5);
-/// Fewest ticks in a session: the leader looks for lapsed sessions at ticks.
+/// A session must span several ticks, because the leader checks for expiry once per tick.
 const MIN_SESSION_TICKS: u32 = 10;
 
-/// How a node came to the cluster. Looked at only while its log is empty: from then on the log
-/// says who votes.
+/// How a node enters the cluster. It matters only while the log is empty; afterwards the log
+/// determines the voters.
 #[derive(Debug, Clone)]
 pub enum FirstStart {
-    /// It founds the cluster, with the other nodes of this configuration.
+    /// The node bootstraps the cluster together with the other nodes in this configuration.
     Founder(ClusterConfig),
-    /// The cluster let it in and gave it its id. It waits for the leader, which makes it a
-    /// follower and sends it the state; nothing else need be known.
+    /// The cluster has accepted the node and assigned its id. The node waits for the leader to add
+    /// it as a learner and send it a snapshot.
     Joiner,
 }
 
-/// What consensus is started with.
 pub struct ConsensusSetup {
-    /// This node.
     pub me: NodeId,
-    /// Which of its lives, from [`crate::consensus::membership::identity::load_and_bump`].
+    /// From [`crate::consensus::membership::identity::load_and_bump`].
     pub incarnation: Incarnation,
-    /// How the node came to the cluster.
     pub start: FirstStart,
-    /// Where the log and the snapshots are kept; made when missing.
+    /// The directory for the log and snapshots. Created if it does not exist.
     pub dir: PathBuf,
     /// The HTTP address to announce, at most 256 bytes.
     pub http: String,
-    /// The public key that this node shows.
+    /// The public key that this node presents.
     pub key: Option<KeyHash>,
-    /// What founds the cluster, if this node is one of its founders.
+    /// The command that bootstraps the cluster, if this node is an initial member.
     pub founding: Option<MemberCommand>,
-    /// Timings and sizes.
     pub options: ConsensusOptions,
 }
 
@@ -70,15 +66,17 @@ impl ConsensusSetup {
             return Err(ConsensusStartError::NotConfigured(self.me));
         }
         if self.options.tick < MIN_TICK {
-            return Err(ConsensusStartError::Options(format!("a tick is at least {MIN_TICK:?}")));
+            return Err(ConsensusStartError::Options(format!(
+                "the tick interval must be at least {MIN_TICK:?}"
+            )));
         }
         if self.options.session < self.options.tick * MIN_SESSION_TICKS {
-            let why = format!("a session is at least {MIN_SESSION_TICKS} ticks long");
+            let why = format!("a session must last at least {MIN_SESSION_TICKS} ticks");
             return Err(ConsensusStartError::Options(why));
         }
         if self.http.len() > MAX_HTTP {
             return Err(ConsensusStartError::Options(format!(
-                "{} is too long an address",
+                "HTTP address {} is longer than {MAX_HTTP} bytes",
                 self.http
             )));
         }
@@ -108,7 +106,7 @@ impl ConsensusSetup {
         }
     }
 
-    /// Starts, and takes the messages of other nodes from the connections.
+    /// Starts consensus and registers its service with the network.
     pub(super) async fn start(self, net: &Net) -> Result<Consensus, ConsensusStartError> {
         let (consensus, service) =
             self.start_over(Arc::new(NetTransport(net.clone())), net.runtime()).await?;
@@ -116,7 +114,8 @@ impl ConsensusSetup {
         Ok(consensus)
     }
 
-    /// Starts over this transport, whose user passes the messages of other nodes to the service.
+    /// Starts consensus on `transport`. The caller delivers incoming messages to the returned
+    /// service.
     pub(super) async fn start_over(
         self,
         transport: Arc<dyn RaftTransport>,
@@ -135,7 +134,7 @@ impl ConsensusSetup {
         };
         let opening = parts.clone();
         let core = runtime.spawn_blocking(move || opening.open()).await.map_err(|error| {
-            ConsensusStartError::Failed(format!("reading the log panicked: {error}"))
+            ConsensusStartError::Failed(format!("panicked while loading the Raft log: {error}"))
         })??;
         let (actor, ended) = ConsensusSupervisor::spawn(None, ConsensusSupervisor, (parts, core))
             .await

@@ -1,4 +1,4 @@
-//! Shards on real logs and drivers, connected in memory.
+//! Tests of shard assignment with real logs and drivers and an in-memory transport.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,11 +16,13 @@ fn all(node: &Consensus, holds: impl Fn(&Arc<ShardEntry>) -> bool) -> bool {
     shards.iter().count() == usize::from(SHARDS) && shards.iter().all(|(_, shard)| holds(shard))
 }
 
-/// A cluster with its shards founded on all nodes.
+/// Starts a cluster and waits until every node sees all shards.
 async fn founded(nodes: u64) -> TestCluster {
     let cluster = TestCluster::start(nodes, 10_000).await;
     cluster.ready().await;
-    cluster.until("shards are founded", |c| (1..=nodes).all(|id| all(c.node(id), |_| true))).await;
+    cluster
+        .until("the shards are created", |c| (1..=nodes).all(|id| all(c.node(id), |_| true)))
+        .await;
     cluster
 }
 

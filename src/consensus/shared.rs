@@ -1,5 +1,5 @@
-//! The local copy of the state. The driver publishes it, and handles read it without asking the
-//! driver.
+//! The published view of the replicated state. The driver writes it, and handles read it without
+//! involving the driver.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,6 @@ use crate::wire::function::FunctionEntry;
 use crate::wire::members::KeyHash;
 use crate::wire::shards::{ShardEntry, ShardId};
 
-/// The local copy.
 pub struct LocalReplica {
     functions: DashMap<FunctionKey, Arc<FunctionEntry>>,
     artifacts: DashMap<(BlobHash, u64), BlobHash>,
@@ -33,17 +32,15 @@ pub struct LocalReplica {
     status: ArcSwap<RaftStatus>,
     applied: watch::Sender<u64>,
     began: Instant,
-    /// Nanoseconds after `began` until which the session is live; 0 when it is not.
+    /// The lease expiry in nanoseconds after `created`, or 0 if there is no lease.
     live_until: AtomicU64,
     stopping: AtomicBool,
     failure: Mutex<Option<String>>,
     key: Mutex<Option<KeyHash>>,
-    /// The global locks.
     pub locks: LocalLockTable,
 }
 
 impl LocalReplica {
-    /// An empty copy.
     pub fn new() -> Self {
         Self {
             functions: DashMap::new(),
@@ -63,22 +60,20 @@ impl LocalReplica {
         }
     }
 
-    /// The public key that this node shows now, if it is another one than that it began with.
+    /// The public key that this node presents, if it has changed since startup.
     pub fn key(&self) -> Option<KeyHash> {
         *self.key.lock()
     }
 
-    /// This node shows another key.
     pub fn set_key(&self, key: KeyHash) {
         *self.key.lock() = Some(key);
     }
 
-    /// A function.
     pub fn function(&self, key: &FunctionKey) -> Option<Arc<FunctionEntry>> {
         self.functions.get(key).map(|entry| entry.value().clone())
     }
 
-    /// All functions (of one user), in order.
+    /// All functions, or those of `user`, sorted by key.
     pub fn functions(&self, user: Option<&str>) -> Vec<(FunctionKey, Arc<FunctionEntry>)> {
         let wanted = |key: &FunctionKey| user.is_none_or(|user| key.user.as_str() == user);
         let all = self.functions.iter().filter(|entry| wanted(entry.key()));
@@ -92,53 +87,44 @@ impl LocalReplica {
         self.artifacts.get(&(*wasm, engine)).map(|artifact| *artifact)
     }
 
-    /// The live sessions.
     pub fn sessions(&self) -> Arc<BTreeMap<NodeId, LiveSession>> {
         self.sessions.load_full()
     }
 
-    /// Who belongs to the cluster, as it changes.
     pub fn members(&self) -> watch::Receiver<Arc<MemberTable>> {
         self.members.subscribe()
     }
 
-    /// Who may use the cluster, as it changes.
     pub fn users(&self) -> watch::Receiver<Arc<UserTable>> {
         self.users.subscribe()
     }
 
-    /// Which node owns which shard, as it changes.
     pub fn shards(&self) -> watch::Receiver<Arc<ShardTable>> {
         self.shards.subscribe()
     }
 
-    /// Who holds a shard.
     pub fn shard(&self, id: ShardId) -> Option<Arc<ShardEntry>> {
         self.shards.borrow().get(id).cloned()
     }
 
-    /// The state of Raft.
     pub fn status(&self) -> RaftStatus {
         RaftStatus::clone(&self.status.load())
     }
 
-    /// The applied index.
     pub fn applied_index(&self) -> u64 {
         *self.applied.borrow()
     }
 
-    /// The applied index, as it changes.
     pub fn applied(&self) -> watch::Receiver<u64> {
         self.applied.subscribe()
     }
 
-    /// Whether this node's session is live now.
     pub fn session_is_live(&self) -> bool {
         let until = self.live_until.load(Ordering::Acquire);
         until > 0 && self.began.elapsed() < Duration::from_nanos(until)
     }
 
-    /// Publishes until when the session is live.
+    /// Publishes the expiry time of the session lease.
     pub fn set_live_until(&self, until: Option<Instant>) {
         let nanos = until.map_or(0, |until| {
             let after = until.saturating_duration_since(self.began).as_nanos();
@@ -147,7 +133,8 @@ impl LocalReplica {
         self.live_until.store(nanos, Ordering::Release);
     }
 
-    /// Publishes the state of Raft and the applied index, after the changes that led there.
+    /// Publishes the Raft status and the applied index. Call it after publishing the changes up to
+    /// that index.
     pub fn set_status(&self, status: RaftStatus) {
         let applied = status.applied;
         if **self.status.load() != status {
@@ -156,7 +143,6 @@ impl LocalReplica {
         self.applied.send_if_modified(|old| std::mem::replace(old, applied) != applied);
     }
 
-    /// Publishes changes.
     pub fn change(&self, changes: Vec<MachineChange>) {
         for change in changes {
             match change {
@@ -193,7 +179,8 @@ impl LocalReplica {
         self.sessions.store(Arc::new(all));
     }
 
-    /// Replaces all by the state. What is in both is never missing meanwhile.
+    /// Replaces the entire state. An entry that is in both the old and the new state stays visible
+    /// throughout.
     pub fn replace(&self, machine: &StateMachine) {
         for (key, entry) in machine.functions() {
             self.functions.insert(key.clone(), entry.clone());
@@ -213,24 +200,22 @@ impl LocalReplica {
         self.locks.replace(machine.locks());
     }
 
-    /// The node stops. This also ends the session here at once.
+    /// Marks the node as stopping and gives up the session lease.
     pub fn stop(&self) {
         self.stopping.store(true, Ordering::Release);
         self.set_live_until(None);
     }
 
-    /// Whether the node stops.
     pub fn stopping(&self) -> bool {
         self.stopping.load(Ordering::Acquire)
     }
 
-    /// Consensus cannot go on here, and why.
+    /// Records a fatal error and gives up the session lease. Only the first error is kept.
     pub fn fail(&self, why: String) {
         self.set_live_until(None);
         self.failure.lock().get_or_insert(why);
     }
 
-    /// Why consensus cannot go on here, if it cannot.
     pub fn failure(&self) -> Option<String> {
         self.failure.lock().clone()
     }

@@ -1,11 +1,11 @@
-//! Who deposes a leader by claims of a newer term, and who does not.
+//! Tests of when a message with a higher term deposes the leader.
 
 use raft::CAMPAIGN_TRANSFER;
 
 use super::tests::{CoreFixture, from_leader};
 use super::*;
 
-/// What a peer sends that makes raft-rs take its term.
+/// The message types whose term raft-rs adopts.
 const RAISING: [MessageType; 6] = [
     MessageType::MsgAppend,
     MessageType::MsgHeartbeat,

@@ -1,4 +1,4 @@
-//! A cluster in one process: real logs and real drivers, and messages handed over in memory.
+//! An in-process test cluster with real logs and drivers and an in-memory transport.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -24,7 +24,6 @@ use crate::wire::function::FunctionEntry;
 use crate::wire::members::{JoinToken, KeyHash, MemberCommand, TokenHash};
 use crate::wire::shards::{ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep};
 
-/// What connects the nodes.
 #[derive(Default)]
 pub struct TestWires {
     services: Mutex<BTreeMap<NodeId, (u64, Arc<ConsensusService>)>>,
@@ -81,7 +80,6 @@ impl RaftTransport for TestWire {
     }
 }
 
-/// The nodes of a test.
 pub struct TestCluster {
     wires: Arc<TestWires>,
     config: ClusterConfig,
@@ -92,7 +90,7 @@ pub struct TestCluster {
 }
 
 impl TestCluster {
-    /// `count` nodes, not started. Ticks are short so that tests are.
+    /// Configures `count` nodes without starting them. A short tick keeps the tests fast.
     pub fn new(count: u64, snapshot_after: u64) -> Self {
         let address = |port| std::net::SocketAddr::from(([127, 0, 0, 1], port));
         let node = |id| NodeAddress { id, quic: address(0), http: address(0) };
@@ -119,7 +117,7 @@ impl TestCluster {
         }
     }
 
-    /// All of them, started.
+    /// Configures and starts `count` nodes.
     pub async fn start(count: u64, snapshot_after: u64) -> Self {
         let mut cluster = Self::new(count, snapshot_after);
         for id in 1..=count {
@@ -128,7 +126,7 @@ impl TestCluster {
         cluster
     }
 
-    /// Starts a node with what its directory holds.
+    /// Starts a node from the contents of its directory.
     pub async fn start_node(&mut self, id: NodeId) {
         let life = self.lives.entry(id).or_default();
         *life += 1;
@@ -163,7 +161,7 @@ impl TestCluster {
         }
     }
 
-    /// Lets a new node in, as a client of `at`, and starts it.
+    /// Adds a new node through node `at`, and starts it.
     pub async fn join(&mut self, at: u64) -> NodeId {
         let token = TokenHash([7; 32]);
         let open = JoinToken { hash: token, expires_ms: 1000, uses: 1 };
@@ -183,12 +181,11 @@ impl TestCluster {
         id
     }
 
-    /// Changes the members, as a client of `at`.
     pub async fn change(&self, at: u64, command: MemberCommand) -> CommandResponse {
         self.node(at).propose(ConsensusCommand::Member(command), soon()).await.unwrap().response
     }
 
-    /// Stops a node as its operator would.
+    /// Stops a node gracefully.
     pub async fn stop(&mut self, id: NodeId) {
         if let Some(node) = self.nodes.remove(&id) {
             node.stop(Duration::from_secs(10)).await;
@@ -196,14 +193,14 @@ impl TestCluster {
         self.wires.services.lock().remove(&id);
     }
 
-    /// The voters, as a node knows them, when no change is under way.
+    /// The voters according to node `at`. Empty during a voter change.
     pub fn voters(&self, at: u64) -> Vec<u64> {
         let status = self.node(at).status();
         let settled = |_: &NodeId| !status.changing;
         status.voters.iter().filter(|id| settled(id)).map(|id| id.0).collect()
     }
 
-    /// The node begins to count its lives again.
+    /// Resets the node's incarnation counter.
     pub fn forget_lives(&mut self, id: NodeId) {
         self.lives.remove(&id);
     }
@@ -213,7 +210,7 @@ impl TestCluster {
         self.dir.path().join(id.to_string())
     }
 
-    /// Stops a node; nothing of it reaches the others any more, as if it was killed.
+    /// Disconnects a node before stopping it, so that its peers see a crash.
     pub async fn kill(&mut self, id: NodeId) {
         self.wires.services.lock().remove(&id);
         self.wires.cut.lock().insert(id);
@@ -223,7 +220,7 @@ impl TestCluster {
         self.wires.cut.lock().remove(&id);
     }
 
-    /// Cuts a node off from all others, or joins it again.
+    /// Partitions a node from all others, or reconnects it.
     pub fn cut(&self, id: NodeId, cut: bool) {
         let mut all = self.wires.cut.lock();
         if cut {
@@ -233,21 +230,20 @@ impl TestCluster {
         };
     }
 
-    /// A node's handle.
     pub fn node(&self, id: u64) -> &Consensus {
         &self.nodes[&NodeId(id)]
     }
 
-    /// Waits until something holds, and says what it waited for when it does not come.
+    /// Waits until the condition holds. Panics with `what` on timeout.
     pub async fn until(&self, what: &str, holds: impl Fn(&Self) -> bool) {
         let deadline = Instant::now() + Duration::from_secs(30);
         while !holds(self) {
-            assert!(Instant::now() < deadline, "waited in vain until {what}");
+            assert!(Instant::now() < deadline, "timed out waiting until {what}");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
 
-    /// Does what owners of shards do when copies have caught up, until all targets are in sync.
+    /// Admits replicas on behalf of each shard's primary until all targets are in sync.
     pub async fn catch_up(&self) {
         loop {
             let mut missing = 0;
@@ -286,12 +282,12 @@ impl TestCluster {
     }
 }
 
-/// A deadline that is far away.
+/// A deadline that a passing test never reaches.
 pub fn soon() -> Instant {
     Instant::now() + Duration::from_secs(20)
 }
 
-/// A command that puts a function.
+/// A command that registers a function.
 pub fn put(name: &str) -> ConsensusCommand {
     let entry = FunctionEntry {
         wasm: crate::id::BlobHash::of(name.as_bytes()),
@@ -305,7 +301,7 @@ pub fn put(name: &str) -> ConsensusCommand {
     ConsensusCommand::PutFunction { user: "alice".into(), name: name.into(), entry }
 }
 
-/// The key of [`put`].
+/// The key of the function that [`put`] registers.
 pub fn key(name: &str) -> FunctionKey {
     FunctionKey::new("alice", name).unwrap()
 }

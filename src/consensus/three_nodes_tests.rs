@@ -1,4 +1,4 @@
-//! Three nodes with real logs and drivers, connected in memory.
+//! Tests of three nodes with real logs and drivers and an in-memory transport.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +7,7 @@ use super::{AppliedCommand, ProposeError};
 use crate::id::NodeId;
 use crate::wire::consensus::{CommandResponse, ConsensusCommand};
 
-/// Never reached in these tests: no snapshot.
+/// A snapshot interval that these tests never reach.
 const NEVER: u64 = 1_000_000;
 
 fn follower(leader: NodeId) -> u64 {
@@ -57,7 +57,7 @@ async fn proposals_work_again_after_the_leader_is_gone_and_it_rejoins_with_its_d
     back.read_barrier(soon()).await.unwrap();
     assert!(back.function(&key("before")).is_some() && back.function(&key("after")).is_some());
     let member = back.members().into_iter().find(|m| m.node == leader).unwrap();
-    assert_eq!(member.session.unwrap().0, 2, "it has a session in its second life");
+    assert_eq!(member.session.unwrap().0, 2, "the session belongs to the second incarnation");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -164,7 +164,7 @@ async fn waiting_everywhere_waits_for_a_node_that_is_cut_off_until_its_session_e
     cluster.cut(cut, false);
     cluster.ready().await;
     cluster
-        .until("the node has opened a new session in the same life", |cluster| {
+        .until("the node has opened a new session in the same incarnation", |cluster| {
             let members = cluster.node(cut.0).members();
             members.iter().any(|m| m.node == cut && m.session.is_some_and(|life| life.0 == 1))
         })
@@ -181,7 +181,7 @@ async fn a_node_whose_directory_was_lost_stands_back() {
     std::fs::remove_dir_all(cluster.node_dir(lost)).unwrap();
     cluster.forget_lives(lost);
     cluster.start_node(lost).await;
-    cluster.until("it stands back", |c| c.node(lost.0).failure().is_some()).await;
+    cluster.until("consensus fails on the node", |c| c.node(lost.0).failure().is_some()).await;
     let why = cluster.node(lost.0).propose(put("g"), soon()).await.unwrap_err().to_string();
     assert!(why.contains("directory"), "{why}");
     assert!(!cluster.node(lost.0).session_is_live());

@@ -1,16 +1,17 @@
-//! Which proposals of a node were applied, and what was answered: a proposal that is sent again
-//! after a change of leader may stand in the log twice, and is done once.
+//! Proposal deduplication, as in the client sessions of Ongaro's dissertation (section 6.3). A
+//! resent proposal may appear in the log twice. It is executed once, and the duplicate gets the
+//! cached response.
 
 use std::collections::BTreeMap;
 
 use crate::id::Incarnation;
 use crate::wire::consensus::{CommandResponse, RequestId};
 
-/// How far the numbers of one node's open proposals may lie apart. The proposer keeps to it, so
-/// that a number below the window is of a proposal that nobody waits for any more.
+/// The maximum span of one node's pending proposal numbers. Proposers enforce it, so nobody is
+/// waiting for a proposal below the window.
 pub const WINDOW: u64 = 1024;
 
-/// The answers to the last [`WINDOW`] proposals of one node's newest life.
+/// The responses to the last [`WINDOW`] proposals of a node's latest incarnation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecentAnswers {
     incarnation: Incarnation,
@@ -18,24 +19,22 @@ pub struct RecentAnswers {
     given: BTreeMap<u64, (u64, CommandResponse)>,
 }
 
-/// What is known of a proposal that stands in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ProposalStatus {
-    /// It was not applied yet.
+    /// Not applied yet.
     Fresh,
-    /// It was applied at this index, with this answer.
+    /// Already applied at this index, with this response.
     Before(u64, CommandResponse),
-    /// It is of an older life or older than the window: nobody waits for it.
+    /// From an earlier incarnation or below the window. Nobody is waiting for it.
     Stale,
 }
 
 impl RecentAnswers {
-    /// Of a node that has proposed nothing yet in this life.
     pub fn new(incarnation: Incarnation) -> Self {
         Self { incarnation, newest: 0, given: BTreeMap::new() }
     }
 
-    /// From what [`RecentAnswers::list`] gave.
+    /// Rebuilds the cache from the output of [`RecentAnswers::list`].
     pub fn restore(
         incarnation: Incarnation,
         newest: u64,
@@ -45,22 +44,21 @@ impl RecentAnswers {
         Self { incarnation, newest, given }
     }
 
-    /// The newest life that proposed.
+    /// The latest incarnation that has proposed a command.
     pub fn incarnation(&self) -> Incarnation {
         self.incarnation
     }
 
-    /// The highest number applied in this life.
+    /// The highest proposal number applied for this incarnation.
     pub fn newest(&self) -> u64 {
         self.newest
     }
 
-    /// Number, index and answer of each, in order.
+    /// The number, log index and response of each cached proposal, ordered by number.
     pub fn list(&self) -> impl Iterator<Item = (u64, u64, CommandResponse)> {
         self.given.iter().map(|(number, (index, response))| (*number, *index, response.clone()))
     }
 
-    /// Looks a proposal up.
     pub fn seen(&self, id: RequestId) -> ProposalStatus {
         if id.incarnation > self.incarnation {
             return ProposalStatus::Fresh;
@@ -78,8 +76,10 @@ impl RecentAnswers {
         }
     }
 
-    /// Notes the answer to a [`ProposalStatus::Fresh`] proposal. A newer life forgets the older one's.
+    /// Caches the response to a [`ProposalStatus::Fresh`] proposal. A newer incarnation clears the
+    /// cache.
     pub fn note(&mut self, id: RequestId, index: u64, response: CommandResponse) {
+        debug_assert_eq!(self.seen(id), ProposalStatus::Fresh, "executed a proposal twice");
         if id.incarnation > self.incarnation {
             *self = Self::new(id.incarnation);
         }

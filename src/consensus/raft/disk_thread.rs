@@ -1,6 +1,6 @@
-//! The log's disk, on a thread of its own: an fsync may take seconds on a busy machine, and
-//! heartbeats and renewals of sessions must not wait behind it. What came while one ran shares the
-//! next.
+//! Writes the Raft log on a dedicated thread. An fsync can take seconds on a busy machine, and must
+//! not delay heartbeats or session renewals. Writes that queue up during one fsync share the next
+//! (group commit).
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -13,22 +13,21 @@ use parking_lot::{Condvar, Mutex};
 use super::log::{DiskError, DiskWrite, RaftDisk};
 use crate::consensus::metrics;
 
-/// Most writes that are carried out before the driver is told.
+/// The maximum number of writes performed before the driver is notified.
 const MAX_BATCH: usize = 1024;
-/// Writes that take longer are logged, to explain why the cluster is slow.
+/// A batch that takes longer is logged, to help diagnose a slow cluster.
 const LONG: Duration = Duration::from_secs(1);
 
-/// What carries out writes; blocks on the disk.
+/// Storage that performs writes synchronously.
 pub trait BlockingStore: Send + 'static {
-    /// Carries out one write. With `sync` it and all before it are durable on return; a
-    /// snapshot always is.
+    /// Performs one write. With `sync`, this write and all earlier ones are durable on return. A
+    /// snapshot is always synced.
     fn carry_out(&mut self, write: &DiskWrite, sync: bool) -> Result<(), DiskError>;
 }
 
-/// Told whenever more is durable, or the disk failed.
+/// Called after each batch of writes, whether it succeeded or failed.
 pub type DurableNotify = Box<dyn Fn() + Send>;
 
-/// A disk on a thread.
 pub struct DiskThread {
     queue: Option<Sender<(u64, DiskWrite)>>,
     submitted: u64,
@@ -63,7 +62,7 @@ impl DiskThread {
         };
         let thread = std::thread::Builder::new().name("faasm-raft-disk".into()).spawn(work);
         let thread = thread.map_err(|error| DiskError::Io {
-            what: "starting its thread".into(),
+            what: "starting the disk thread".into(),
             why: error.to_string(),
         })?;
         Ok(Self { queue: Some(queue), submitted: 0, progress, thread: Some(thread) })
@@ -71,7 +70,10 @@ impl DiskThread {
 }
 
 fn ended() -> DiskError {
-    DiskError::Io { what: "its thread".into(), why: "it panicked; see stderr".into() }
+    DiskError::Io {
+        what: "writing the log".into(),
+        why: "the disk thread panicked; see stderr".into(),
+    }
 }
 
 impl RaftDisk for DiskThread {
@@ -97,11 +99,11 @@ impl RaftDisk for DiskThread {
 }
 
 impl Drop for DiskThread {
-    /// Waits until all submitted writes are carried out: the log may be opened again after this.
+    /// Waits for all submitted writes, so that the log can be reopened afterwards.
     fn drop(&mut self) {
         self.queue = None;
         if let Some(thread) = self.thread.take() {
-            // The thread ends by itself, and has reported a panic before.
+            // The thread exits once the queue is closed, and has already reported any panic.
             let _ = thread.join();
         }
     }
@@ -136,7 +138,7 @@ impl<S: BlockingStore> DiskWorker<S> {
             let took = began.elapsed();
             ::metrics::histogram!(metrics::DISK_SECONDS).record(took.as_secs_f64());
             if took >= LONG {
-                tracing::warn!(?took, writes = batch.len(), "the disk of the Raft log is slow");
+                tracing::warn!(?took, writes = batch.len(), "slow write to the Raft log");
             }
             let failed = written.is_err();
             match written {
@@ -158,8 +160,8 @@ impl<S: BlockingStore> DiskWorker<S> {
 
     fn write(&mut self, batch: &[(u64, DiskWrite)]) -> Result<(), DiskError> {
         for (at, (_, write)) in batch.iter().enumerate() {
-            // One sync does for those that follow each other.
-            let shared = batch.get(at + 1..).unwrap_or_default().iter().any(|(_, w)| w.syncs());
+            // Only the last write that needs a sync performs one; it covers the earlier writes.
+            let shared = batch[at + 1..].iter().any(|(_, later)| later.syncs());
             self.store.carry_out(write, write.syncs() && !shared)?;
         }
         Ok(())

@@ -1,5 +1,5 @@
-//! The Raft log on disk: raft-engine for entries and small state, a file of its own for each
-//! snapshot.
+//! The Raft log on disk: raft-engine stores the entries and metadata, and each snapshot is a
+//! separate file.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -16,11 +16,11 @@ use crate::id::NodeId;
 
 /// The only group in the engine.
 const GROUP: u64 = 1;
-/// Version of what the engine's keys mean.
+/// The version of the key layout.
 const FORMAT: u64 = 2;
-/// Size at which the engine begins another log file.
+/// The size at which the engine starts a new log file.
 const FILE_SIZE: ReadableSize = ReadableSize::mb(8);
-/// Size past which the engine rewrites and deletes old files.
+/// The total size above which the engine rewrites and deletes old files.
 const PURGE_SIZE: ReadableSize = ReadableSize::mb(32);
 
 const KEY_FORMAT: &[u8] = b"format";
@@ -41,25 +41,28 @@ impl MessageExt for LogEntries {
     }
 }
 
-/// The log on this node's disk.
 pub struct EngineDisk {
     engine: Engine,
     dir: PathBuf,
     birth: u64,
     witnessed: BTreeMap<NodeId, u64>,
-    /// How far the log is, and the file that says so once that is durable.
+    /// The current position of the log, written to `marker_file` after each sync.
     now: Confirmed,
     beside: Beside,
 }
 
 impl EngineDisk {
-    /// Opens (or makes) the log under `dir`. Blocks on the disk.
+    /// Opens or creates the log in `dir`. Blocks on disk I/O.
     pub fn open(dir: &Path) -> Result<(Self, LoadedLog), DiskError> {
         let io = |what: &str, why: String| DiskError::Io { what: what.into(), why };
-        std::fs::create_dir_all(dir).map_err(|e| DiskError::of("making its directory", &e))?;
+        std::fs::create_dir_all(dir)
+            .map_err(|e| DiskError::of("creating the log directory", &e))?;
         let path = dir.join("log");
         let config = Config {
-            dir: path.to_str().ok_or_else(|| io("its path", "not UTF-8".into()))?.to_owned(),
+            dir: path
+                .to_str()
+                .ok_or_else(|| io("opening the log", "the path is not valid UTF-8".into()))?
+                .to_owned(),
             target_file_size: FILE_SIZE,
             purge_threshold: PURGE_SIZE,
             recovery_threads: 1,
@@ -68,7 +71,7 @@ impl EngineDisk {
         };
         let engine = Engine::open(config).map_err(|error| opening(&path, error))?;
         let (beside, before) = Beside::open(&dir.join("confirmed"))
-            .map_err(|error| DiskError::of("opening the note beside it", &error))?;
+            .map_err(|error| DiskError::of("opening the durability marker", &error))?;
         let (birth, witnessed, now) = (rand::random(), BTreeMap::new(), Confirmed::default());
         let mut disk = Self { engine, dir: dir.to_owned(), birth, witnessed, now, beside };
         let loaded = disk.load(before)?;
@@ -84,11 +87,14 @@ impl EngineDisk {
             }
             Some(FORMAT) => {}
             Some(other) => {
-                let why = format!("it has format {other}, and this build reads {FORMAT}");
+                let why = format!(
+                    "unsupported format version {other}; this build reads version {FORMAT}"
+                );
                 return Err(self.corrupt(&why));
             }
         }
-        self.birth = self.number(KEY_BIRTH)?.ok_or_else(|| self.corrupt("it has no birth"))?;
+        self.birth =
+            self.number(KEY_BIRTH)?.ok_or_else(|| self.corrupt("the log id is missing"))?;
         self.witnessed = self.births()?;
         let hard_state: HardState = self.message(KEY_HARD_STATE)?.unwrap_or_default();
         self.recall(&hard_state, before)?;
@@ -99,8 +105,8 @@ impl EngineDisk {
         };
         snapshot_file::remove_others(&self.dir, snapshot.as_ref().map(|(at, _)| *at));
         if self.engine.first_index(GROUP).is_some_and(|first| first <= base.index) {
-            // The engine moves old entries to new files. With the old file it can forget that they
-            // were removed.
+            // The engine rewrites old entries into new files. Deleting an old file can lose the
+            // record of their compaction, so compact them again.
             let mut batch = LogBatch::default();
             batch.add_command(GROUP, Command::Compact { index: base.index + 1 });
             self.commit(&mut batch, true)?;
@@ -120,7 +126,8 @@ impl EngineDisk {
         Ok(LoadedLog { hard_state, base, entries, snapshot, birth, witnessed })
     }
 
-    /// Checks that the log has what this node confirmed, and counts on from there.
+    /// Checks that the log contains everything that the marker records, and resumes the write
+    /// count.
     fn recall(&mut self, hard: &HardState, before: Option<Confirmed>) -> Result<(), DiskError> {
         let writes = self.number(KEY_WRITES)?;
         self.note(hard);
@@ -138,7 +145,7 @@ impl EngineDisk {
     }
 
     fn forgot(&self) -> DiskError {
-        self.corrupt("it does not have all that this node has confirmed to others")
+        self.corrupt("data that this node has acknowledged is missing")
     }
 
     fn first_write(&mut self) -> Result<(), DiskError> {
@@ -157,7 +164,7 @@ impl EngineDisk {
         let bytes = self.engine.get(GROUP, KEY_WITNESSED).unwrap_or_default();
         let (pairs, rest) = bytes.as_chunks::<16>();
         if !rest.is_empty() {
-            return Err(self.corrupt("the births of others have the wrong size"));
+            return Err(self.corrupt("the table of witnessed log ids has an invalid size"));
         }
         let pair = |bytes: &[u8; 16]| {
             let (node, birth) = bytes.split_first_chunk::<8>()?;
@@ -170,12 +177,12 @@ impl EngineDisk {
     fn commit(&mut self, batch: &mut LogBatch, sync: bool) -> Result<(), DiskError> {
         self.now.writes += 1;
         put(batch, KEY_WRITES, self.now.writes.to_be_bytes().to_vec())?;
-        // raft-engine panics when an fsync fails. That must end in an error, which is fatal, and
-        // not in a restart: nothing is known of what is durable.
+        // raft-engine panics if an fsync fails. That must become a fatal error rather than a driver
+        // restart, because it is then unknown what is durable.
         let written = catch_unwind(AssertUnwindSafe(|| self.engine.write(batch, sync)));
         let written = written.map_err(|_| DiskError::Io {
             what: "syncing the log".into(),
-            why: "raft-engine gave up; its message is on stderr".into(),
+            why: "raft-engine panicked; see stderr".into(),
         })?;
         written.map_err(|error| failed("writing the log", error))?;
         if sync {
@@ -186,7 +193,8 @@ impl EngineDisk {
 
     fn number(&self, key: &[u8]) -> Result<Option<u64>, DiskError> {
         let Some(bytes) = self.engine.get(GROUP, key) else { return Ok(None) };
-        let bytes = bytes.try_into().map_err(|_| self.corrupt("a number has the wrong size"))?;
+        let bytes =
+            bytes.try_into().map_err(|_| self.corrupt("a stored integer has an invalid size"))?;
         Ok(Some(u64::from_be_bytes(bytes)))
     }
 
@@ -199,7 +207,8 @@ impl EngineDisk {
         let parts = bytes.split_first_chunk::<8>().and_then(|(index, rest)| {
             Some((u64::from_be_bytes(*index), u64::from_be_bytes(rest.try_into().ok()?)))
         });
-        let (index, term) = parts.ok_or_else(|| self.corrupt("a position has the wrong size"))?;
+        let (index, term) =
+            parts.ok_or_else(|| self.corrupt("a stored log position has an invalid size"))?;
         Ok(Some(LogPosition { index, term }))
     }
 
@@ -243,7 +252,7 @@ impl BlockingStore for EngineDisk {
                 let mut batch = LogBatch::default();
                 batch
                     .add_entries::<LogEntries>(GROUP, entries)
-                    .map_err(|error| failed("adding entries", error))?;
+                    .map_err(|error| failed("appending entries", error))?;
                 if let Some(hard_state) = hard_state {
                     put(&mut batch, KEY_HARD_STATE, bytes(hard_state)?)?;
                     self.note(hard_state);
@@ -269,7 +278,7 @@ impl BlockingStore for EngineDisk {
 }
 
 fn put(batch: &mut LogBatch, key: &[u8], value: Vec<u8>) -> Result<(), DiskError> {
-    batch.put(GROUP, key.to_vec(), value).map_err(|error| failed("adding a value", error))
+    batch.put(GROUP, key.to_vec(), value).map_err(|error| failed("storing a value", error))
 }
 
 fn put_position(batch: &mut LogBatch, key: &[u8], at: LogPosition) -> Result<(), DiskError> {
@@ -291,7 +300,7 @@ fn bytes<M: protobuf::Message>(message: &M) -> Result<Vec<u8>, DiskError> {
 fn failed(what: &str, error: raft_engine::Error) -> DiskError {
     match error {
         raft_engine::Error::Io(error) => DiskError::of(what, &error),
-        // The engine reports only a full disk in this way: it has tried another file.
+        // The engine returns this only if the disk is full, after it has tried a new file.
         raft_engine::Error::TryAgain(why) => DiskError::Full { what: what.into(), why },
         other => DiskError::Io { what: what.into(), why: other.to_string() },
     }
@@ -302,8 +311,8 @@ fn opening(path: &Path, error: raft_engine::Error) -> DiskError {
         raft_engine::Error::Corruption(why) => {
             DiskError::Corrupt { what: path.display().to_string(), why }
         }
-        // The engine tries to cut the damage off a file that is not the last one, which it has open
-        // for reading only.
+        // The engine tried to truncate a corrupt file other than the last one, which it has opened
+        // read-only.
         raft_engine::Error::Io(error) if error.kind() == std::io::ErrorKind::InvalidInput => {
             DiskError::Corrupt { what: path.display().to_string(), why: error.to_string() }
         }

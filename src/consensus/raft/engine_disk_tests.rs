@@ -141,7 +141,7 @@ fn a_torn_tail_costs_the_last_write_only() {
     append(&mut disk, &hard(1, 1), &entries(1..=3, 1));
     let whole = written(dir.path());
     let last = DiskWrite::Append { hard_state: None, entries: entries(4..=4, 1), sync: true };
-    // Nobody was told of it: its sync had not ended.
+    // The write was never synced, so it was never acknowledged.
     disk.carry_out(&last, false).unwrap();
     drop(disk);
     let file = fs::OpenOptions::new().write(true).open(log_file(dir.path())).unwrap();
@@ -174,7 +174,7 @@ fn a_log_that_lost_what_was_confirmed_is_refused_at_every_start() {
         fs::write(log_file(dir.path()), bytes).unwrap();
         for _ in 0..2 {
             let text = refused(dir.path()).to_string();
-            assert!(text.contains("is damaged") && text.contains("--replace"), "{text}");
+            assert!(text.contains("is corrupt") && text.contains("--replace"), "{text}");
         }
     }
 }

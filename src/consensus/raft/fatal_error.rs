@@ -1,54 +1,53 @@
-//! Why a member of the Raft group ends for good.
+//! Errors that permanently stop a member of the Raft group.
 
 use super::log::DiskError;
 use crate::id::NodeId;
 use crate::wire::MalformedMessage;
 
-/// Why a member cannot go on.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FatalError {
-    /// The disk.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// An entry or snapshot of a newer build.
+    /// A newer build wrote an entry or a snapshot.
     #[error("{0}: the cluster runs a newer version of faasm; upgrade this node")]
     Entry(#[from] MalformedMessage),
-    /// raft-rs refused its configuration.
-    #[error("Raft could not be started: {0}")]
+    /// raft-rs rejected its configuration.
+    #[error("failed to initialize Raft: {0}")]
     Raft(String),
-    /// This node's log has lost what it had confirmed.
+    /// This node's log has lost entries that it had acknowledged.
     #[error(
-        "the log of {node} ends at {last}, but the leader knows that {node} had confirmed \
-         {confirmed}: its data directory was lost or replaced. A voter that forgot must not vote \
-         again: put the very same directory back, never an older copy, or take the node out of the \
-         cluster"
+        "the Raft log of node {node} ends at index {last}, but the node had acknowledged index \
+         {confirmed}: its data directory was lost or replaced. A voter that has lost data must \
+         not vote again. Restore the original directory (never an older copy), or remove the \
+         node from the cluster"
     )]
     Forgot {
-        /// This node.
         node: NodeId,
-        /// Last index here.
+        /// The last index of the local log.
         last: u64,
-        /// What the leader knows to be here.
+        /// The index that the leader knows this node to have acknowledged.
         confirmed: u64,
     },
-    /// This node's log was replaced by a new one.
+    /// This node's log id differs from the one that a peer has recorded.
     #[error(
-        "the log of {node} is not the one that it had ({by} knows): its data directory was lost \
-         or replaced. A voter that forgot must not vote again: put the very same directory back, or let a \
-         new node take its place, with an empty one: `faasm node --join ADDR --token TOKEN \
-         --replace {node} --listen IP --data-dir DIR`, where ADDR is the HTTP address of a node that is up, and \
-         `faasm nodes token` prints TOKEN"
+        "the Raft log of node {node} is not the one that node {by} has on record: its data \
+         directory was lost or replaced. A voter that has lost data must not vote again. Restore \
+         the original directory, or replace the node with a new one that has an empty \
+         directory: `faasm node --join ADDR --token TOKEN --replace {node} --listen IP \
+         --data-dir DIR`, where ADDR is the HTTP address of a running node and TOKEN is the \
+         output of `faasm nodes token`"
     )]
     Lost {
-        /// This node.
         node: NodeId,
-        /// Who knows it.
+        /// The peer that recorded the earlier log id.
         by: NodeId,
     },
-    /// This node is not a member any more.
-    #[error("{0} was removed from the cluster: start it with an empty data directory and `--join`")]
+    #[error(
+        "node {0} was removed from the cluster; to rejoin, start it with an empty data \
+         directory and `--join`"
+    )]
     Removed(NodeId),
-    /// The cluster does not take this node, as when it knows a later life of it.
-    #[error("the cluster refuses this node: {0}")]
+    /// The cluster rejected this node's session, for example because it knows a later incarnation.
+    #[error("the cluster rejected this node: {0}")]
     Refused(String),
 }

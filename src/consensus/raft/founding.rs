@@ -1,4 +1,4 @@
-//! The first entry of a group's log.
+//! The initial log of a new Raft group.
 
 use raft::eraftpb::HardState;
 
@@ -6,11 +6,11 @@ use super::group_config::GroupConfig;
 use super::log::{DiskWrite, LoadedLog, LogPosition};
 use crate::consensus::machine::StateMachine;
 
-/// Every group's log begins with a snapshot that contains only the founders. A node that joins
-/// later has an empty log, so it always gets a snapshot, which tells it the configuration.
+/// Every log starts with a snapshot that contains only the initial configuration. A node that joins
+/// later has an empty log, so it always receives a snapshot and learns the configuration from it.
 const FIRST: LogPosition = LogPosition { index: 1, term: 1 };
 
-/// The log of a founder, and the write that creates it.
+/// Returns the log of an initial member, and the write that persists it.
 pub fn begin(conf: GroupConfig) -> (LoadedLog, DiskWrite) {
     let data = StateMachine::begin(FIRST.index, conf).snapshot();
     let hard_state = HardState { term: FIRST.term, commit: FIRST.index, ..HardState::default() };

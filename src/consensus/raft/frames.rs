@@ -1,17 +1,16 @@
-//! Raft messages as network messages: split into parts where they are large (a snapshot is), and
-//! put together again. The stream between two nodes keeps the order, so parts follow each other.
+//! Fragmentation and reassembly of large Raft messages, such as snapshots. The stream between two
+//! nodes is ordered, so the fragments of a message arrive consecutively.
 
 use bytes::{Bytes, BytesMut};
 
 use crate::wire::MalformedMessage;
 use crate::wire::consensus::MessagePart;
 
-/// Bytes of one part.
 pub const PART: usize = 512 << 10;
-/// Largest Raft message, in bytes: a snapshot of a full registry and of all request ids.
+/// Large enough for a snapshot with a full function registry and full deduplication windows.
 pub const MAX_MESSAGE: usize = 128 << 20;
 
-/// Splits a message into its parts, which share its bytes.
+/// Splits an encoded message into fragments without copying it.
 pub fn split(message: u64, bytes: &Bytes) -> Vec<(MessagePart, Bytes)> {
     let parts = bytes.len().div_ceil(PART).max(1);
     let part = |n: usize| {
@@ -22,7 +21,7 @@ pub fn split(message: u64, bytes: &Bytes) -> Vec<(MessagePart, Bytes)> {
     (0..parts).map(part).collect()
 }
 
-/// Puts together what one peer sends.
+/// Reassembles the messages of one peer.
 #[derive(Debug, Default)]
 pub struct MessageAssembler {
     link: u64,
@@ -32,20 +31,26 @@ pub struct MessageAssembler {
 }
 
 impl MessageAssembler {
-    /// Takes a part that came over connection `link`; returns the message when it is whole. A
-    /// message of an older connection, or one whose parts were dropped, is forgotten.
+    /// Adds a fragment that arrived on connection `link`, and returns the message once it is
+    /// complete. A partial message is discarded if the connection changes or a fragment is missing.
     pub fn take(
         &mut self,
         link: u64,
         part: MessagePart,
         bytes: Bytes,
     ) -> Result<Option<Bytes>, MalformedMessage> {
-        let malformed = |why: String| MalformedMessage { what: "part of a Raft message", why };
+        let malformed = |why: String| MalformedMessage { what: "Raft message fragment", why };
         if part.part >= part.parts || bytes.len() > PART {
-            return Err(malformed(format!("{part:?} with {} bytes", bytes.len())));
+            return Err(malformed(format!(
+                "invalid header or size: {part:?}, length {}",
+                bytes.len()
+            )));
         }
         if u64::from(part.parts) * PART as u64 > MAX_MESSAGE as u64 {
-            return Err(malformed(format!("a message of {} parts is too large", part.parts)));
+            return Err(malformed(format!(
+                "a message of {} fragments exceeds the size limit",
+                part.parts
+            )));
         }
         let follows = (self.link, self.message, self.next) == (link, part.message, part.part);
         if part.part == 0 {

@@ -1,4 +1,4 @@
-//! Changes of the group, made by its leader.
+//! Configuration changes and leadership transfer.
 
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeType, ConfChangeV2, Message as RaftMessage, MessageType,
@@ -10,16 +10,17 @@ use super::node::RaftNode;
 use crate::consensus::membership::voters::VoterChange;
 use crate::id::NodeId;
 
-/// A follower that is this many entries behind still counts as caught up: some are always on their
-/// way to it.
+/// A follower that lags by at most this many entries counts as caught up, because some entries are
+/// always in flight.
 const NEAR: u64 = 256;
 
 impl<D: RaftDisk> RaftNode<D> {
-    /// The members that have (nearly) all that was committed, as the leader knows.
+    /// On the leader, the members that have (nearly) all committed entries.
     pub fn caught_up(&self) -> Vec<NodeId> {
         let (me, commit) = (self.raw.raft.id, self.commit());
-        // A follower that installed a snapshot is probed until the next entry, which may take long.
-        // A follower that has confirmed nothing has nothing, however short the log is.
+        // The probe state counts too: a follower that has installed a snapshot stays in it until
+        // the next entry, which may take a long time. A follower that has acknowledged nothing is
+        // never caught up, however short the log is.
         let near = |progress: &Progress| {
             progress.state != ProgressState::Snapshot
                 && progress.matched > 0
@@ -34,12 +35,13 @@ impl<D: RaftDisk> RaftNode<D> {
         nodes
     }
 
-    /// Whether a change of the group may be in the log and is not applied.
+    /// Whether the log may contain a configuration change that has not been applied.
     pub fn changes_voters(&self) -> bool {
         self.raw.raft.has_pending_conf()
     }
 
-    /// Proposes these changes, as one. They take effect when they are applied, or never.
+    /// Proposes `changes` as one atomic configuration change, which takes effect when it is
+    /// applied. Returns `false` if raft-rs drops the proposal.
     pub fn change_voters(&mut self, changes: &[VoterChange]) -> bool {
         let single = |change: &VoterChange| {
             let (node, kind) = match *change {
@@ -52,22 +54,22 @@ impl<D: RaftDisk> RaftNode<D> {
             single
         };
         let mut change = ConfChangeV2::default();
-        // Several at once go through a joint configuration, which is left by itself.
+        // Several changes go through a joint configuration, which raft-rs leaves automatically.
         change.set_changes(changes.iter().map(single).collect::<Vec<_>>().into());
         self.raw.propose_conf_change(Vec::new(), change).is_ok()
     }
 
-    /// Ends a change of the voters that is under way.
+    /// Proposes to leave the joint configuration.
     pub fn end_change(&mut self) -> bool {
         self.raw.propose_conf_change(Vec::new(), ConfChangeV2::default()).is_ok()
     }
 
-    /// Whether a voter was asked to lead, and may still do so.
     pub fn hands_over(&self) -> bool {
         self.raw.raft.lead_transferee.is_some()
     }
 
-    /// Asks a voter to lead; nothing is proposed meanwhile, for at most an election timeout.
+    /// Transfers leadership to a voter and notifies the other members. Proposals are dropped during
+    /// the transfer, for at most an election timeout.
     pub fn hand_over(&mut self, to: NodeId) {
         self.raw.transfer_leader(to.0);
         self.term_claims.hands_over(self.term(), to.0);
@@ -84,8 +86,9 @@ impl<D: RaftDisk> RaftNode<D> {
         self.news = news.collect();
     }
 
-    /// Whether a message is the leader's announcement that it hands over, which is noted: the
-    /// others then believe its successor before they have not heard from it for long.
+    /// Returns whether `message` is a leadership transfer notice. If it comes from the current
+    /// leader, the successor is recorded, so that its higher term is accepted without waiting for
+    /// an election timeout.
     pub(in crate::consensus) fn takes_news(&mut self, message: &RaftMessage) -> bool {
         let news = message.get_msg_type() == MessageType::MsgTransferLeader;
         let raft = &self.raw.raft;

@@ -1,5 +1,5 @@
-//! Who votes and who follows, as one value. It belongs to the state: each node holds the one of
-//! the index that it has applied, and snapshots carry it.
+//! The voters and learners of the Raft group. The configuration is part of the replicated state:
+//! each node holds the one at its applied index, and snapshots include it.
 
 use raft::eraftpb::ConfState;
 use rkyv::{Archive, Deserialize, Serialize};
@@ -7,25 +7,23 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::config::ClusterConfig;
 use crate::id::NodeId;
 
-/// The configuration of the Raft group.
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 pub struct GroupConfig {
     voters: Vec<NodeId>,
     learners: Vec<NodeId>,
-    /// The voters before, while a change is under way: majorities of both must agree.
+    /// The previous voters during a joint configuration, in which both sets need a majority.
     outgoing: Vec<NodeId>,
-    /// Voters before that follow once the change is over.
+    /// Outgoing voters that become learners when the joint configuration is left.
     learners_next: Vec<NodeId>,
     auto_leave: bool,
 }
 
 impl GroupConfig {
-    /// These vote, and these follow.
     pub fn new(voters: Vec<NodeId>, learners: Vec<NodeId>) -> Self {
         Self { voters, learners, ..Self::default() }
     }
 
-    /// The nodes of a configuration file.
+    /// The initial configuration according to a configuration file.
     pub fn of(cluster: &ClusterConfig) -> Self {
         let voters = cluster.voters();
         let nodes = cluster.nodes.iter().map(|node| NodeId(node.id));
@@ -33,37 +31,35 @@ impl GroupConfig {
         Self::new(voters, learners)
     }
 
-    /// The voters; while a change is under way, those that will vote.
+    /// The voters. In a joint configuration, the incoming voters.
     pub fn voters(&self) -> &[NodeId] {
         &self.voters
     }
 
-    /// The voters before, while a change is under way.
+    /// The outgoing voters. Empty unless the configuration is joint.
     pub fn outgoing(&self) -> &[NodeId] {
         &self.outgoing
     }
 
-    /// Those that follow only.
     pub fn learners(&self) -> &[NodeId] {
         &self.learners
     }
 
-    /// Whether a change is under way.
+    /// Whether a voter change is in progress (joint consensus).
     pub fn joint(&self) -> bool {
         !self.outgoing.is_empty()
     }
 
-    /// Whether a node's vote counts, also in the configuration before.
+    /// Whether `node` is an incoming or outgoing voter.
     pub fn votes(&self, node: NodeId) -> bool {
         self.voters.contains(&node) || self.outgoing.contains(&node)
     }
 
-    /// Whether a node is in it.
     pub fn contains(&self, node: NodeId) -> bool {
         self.votes(node) || self.learners.contains(&node) || self.learners_next.contains(&node)
     }
 
-    /// All nodes that are in it.
+    /// All voters and learners, sorted by id.
     pub fn all(&self) -> impl Iterator<Item = NodeId> {
         let mut all: Vec<NodeId> =
             [&self.voters[..], &self.outgoing, &self.learners, &self.learners_next].concat();
@@ -72,12 +68,13 @@ impl GroupConfig {
         all.into_iter()
     }
 
-    /// Whether nobody is in it: a node that never heard from the group.
+    /// Whether the configuration is empty, as on a node that the group has not contacted yet.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Whether these are a majority, of the voters before too if a change is under way.
+    /// Whether the nodes that satisfy `has` are a majority of the voters and, in a joint
+    /// configuration, of the outgoing voters.
     pub fn quorum(&self, has: impl Fn(NodeId) -> bool) -> bool {
         let most = |of: &[NodeId]| 2 * of.iter().filter(|node| has(**node)).count() > of.len();
         most(&self.voters) && (!self.joint() || most(&self.outgoing))
@@ -108,7 +105,8 @@ impl From<&GroupConfig> for ConfState {
     }
 }
 
-/// In order: raft-rs keeps them in sets, and equal states are to be equal here.
+/// Sorts the ids, because raft-rs keeps them in hash sets and equal configurations must compare
+/// equal.
 fn nodes(ids: &[u64]) -> Vec<NodeId> {
     let mut nodes: Vec<NodeId> = ids.iter().copied().map(NodeId).collect();
     nodes.sort_unstable();

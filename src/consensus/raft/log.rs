@@ -1,5 +1,6 @@
-//! The Raft log in memory, as raft-rs reads it. Every entry since the last compaction is here, so
-//! that no read waits for the disk or can fail on it; [`RaftDisk`] is written behind it.
+//! The in-memory Raft log that raft-rs reads. It holds every entry since the last compaction, so
+//! reads never block on the disk or fail. Changes are persisted asynchronously through a
+//! [`RaftDisk`].
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -12,57 +13,39 @@ use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
 use crate::id::NodeId;
 
-/// A place in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LogPosition {
-    /// Log index.
     pub index: u64,
-    /// Term of the entry there.
     pub term: u64,
 }
 
-/// One change of what is on disk. Each is carried out whole or not at all.
+/// An atomic change to the log on disk.
 #[derive(Debug, Clone)]
 pub enum DiskWrite {
-    /// Appends entries; those that are there from the first one's index on are cut off.
+    /// Appends entries, replacing any existing entries from the first one's index onwards.
     Append {
-        /// Replaces the hard state.
+        /// The new hard state, if it changed.
         hard_state: Option<HardState>,
-        /// Contiguous.
+        /// Entries with consecutive indexes.
         entries: Vec<Entry>,
-        /// Whether anybody waits until it is durable. Without, it may be lost, but only together
-        /// with all later writes.
+        /// Whether the write must be synced. An unsynced write may be lost in a crash, but only
+        /// together with all later writes.
         sync: bool,
     },
-    /// Saves a snapshot; the log starts again behind it.
-    Reset {
-        /// Replaces the hard state.
-        hard_state: HardState,
-        /// The snapshot.
-        snapshot: LogPosition,
-        /// Its bytes.
-        data: Bytes,
-    },
-    /// Saves a snapshot; the log is forgotten up to `base`.
-    Compact {
-        /// The snapshot.
-        snapshot: LogPosition,
-        /// Its bytes.
-        data: Bytes,
-        /// The last entry forgotten.
-        base: LogPosition,
-    },
-    /// Replaces what is noted of the births of others' logs.
+    /// Saves a snapshot and discards the entire log, which continues after the snapshot.
+    Reset { hard_state: HardState, snapshot: LogPosition, data: Bytes },
+    /// Saves a snapshot and discards the entries up to and including `base`.
+    Compact { snapshot: LogPosition, data: Bytes, base: LogPosition },
+    /// Replaces the recorded log ids of other nodes.
     Witness(BTreeMap<NodeId, u64>),
 }
 
 impl DiskWrite {
-    /// Whether anybody waits until it is durable.
     pub fn syncs(&self) -> bool {
         !matches!(self, Self::Append { sync: false, .. })
     }
 
-    /// About how many bytes it has.
+    /// The approximate size in bytes.
     pub fn bytes(&self) -> usize {
         match self {
             Self::Append { entries, .. } => entries.iter().map(size).sum(),
@@ -72,45 +55,30 @@ impl DiskWrite {
     }
 }
 
-/// The disk refused, or its content is damaged. Fatal: after a failed fsync nothing is known of
-/// what is durable, and a second try would lie.
+/// A storage failure. It is always fatal: after a failed fsync it is unknown what is durable, and a
+/// retry could falsely report success.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DiskError {
-    /// Reading or writing failed.
-    #[error("the log's disk failed at {what}: {why}")]
-    Io {
-        /// What was tried.
-        what: String,
-        /// The system's words.
-        why: String,
-    },
-    /// There is no room. What is there is whole.
+    /// `what` describes the failed operation, as in "writing the log".
+    #[error("Raft log I/O error while {what}: {why}")]
+    Io { what: String, why: String },
+    /// The disk is out of space. The existing data is intact.
     #[error(
-        "the disk is full ({what}: {why}): free some of it, and start this node again; it has lost \
-         nothing"
+        "the disk is full ({what}: {why}); free some space and restart this node; no data was \
+         lost"
     )]
-    Full {
-        /// What was tried.
-        what: String,
-        /// The system's words.
-        why: String,
-    },
-    /// The content is not what was written.
+    Full { what: String, why: String },
+    /// `what` names the corrupt file.
     #[error(
-        "{what} is damaged ({why}): this node's copy cannot be used, nor an older one from a backup. \
-         Let a new node take its place, with an empty directory: `faasm node --join ADDR --token \
-         TOKEN --replace N`"
+        "{what} is corrupt ({why}); neither this node's data nor an older backup of it can be \
+         used. Replace the node with a new one that has an empty data directory: `faasm node \
+         --join ADDR --token TOKEN --replace N`"
     )]
-    Corrupt {
-        /// The file.
-        what: String,
-        /// What the check found.
-        why: String,
-    },
+    Corrupt { what: String, why: String },
 }
 
 impl DiskError {
-    /// What the system said when something was tried.
+    /// Classifies an I/O error of the operation `what`.
     pub fn of(what: impl Into<String>, error: &std::io::Error) -> Self {
         let (what, why) = (what.into(), error.to_string());
         match error.kind() {
@@ -120,36 +88,34 @@ impl DiskError {
     }
 }
 
-/// Where the log is durable. Writes are carried out in order, while whoever wrote goes on.
+/// Durable storage for the log. Writes are performed asynchronously and in order.
 pub trait RaftDisk {
-    /// Takes a write, under a mark that is greater than that of each earlier one which
-    /// [syncs](DiskWrite::syncs), if it does.
+    /// Queues a write. If the write [needs a sync](DiskWrite::syncs), `sequence` must be greater
+    /// than that of every earlier write that does.
     fn submit(&mut self, mark: u64, write: DiskWrite) -> Result<(), DiskError>;
-    /// The mark up to which all is durable.
+    /// The sequence number up to which all writes are durable.
     fn durable(&mut self) -> Result<u64, DiskError>;
-    /// Waits until all is durable.
+    /// Blocks until all writes that need a sync are durable.
     fn settle(&mut self) -> Result<(), DiskError>;
 }
 
-/// What a disk held at the start.
+/// The contents of the disk at startup.
 #[derive(Debug, Clone, Default)]
 pub struct LoadedLog {
-    /// The hard state.
     pub hard_state: HardState,
-    /// The last entry forgotten.
+    /// The last compacted entry.
     pub base: LogPosition,
     /// Entries after `base`.
     pub entries: Vec<Entry>,
-    /// The snapshot, with its bytes.
     pub snapshot: Option<(LogPosition, Vec<u8>)>,
-    /// Drawn when the log was made.
+    /// A random id, generated when the log was created.
     pub birth: u64,
-    /// The births of others' logs.
+    /// The log ids of other nodes that this node has witnessed.
     pub witnessed: BTreeMap<NodeId, u64>,
 }
 
 impl LoadedLog {
-    /// Whether nothing was ever written.
+    /// Whether the log has never held any Raft state.
     pub fn is_blank(&self) -> bool {
         self.hard_state == HardState::default()
             && self.base == LogPosition::default()
@@ -157,14 +123,15 @@ impl LoadedLog {
             && self.snapshot.is_none()
     }
 
-    /// Checks that the parts fit together; raft-rs would panic on some that do not.
+    /// Checks that the hard state, the entries and the snapshot are consistent. raft-rs would panic
+    /// on some inconsistencies.
     pub fn check(&self) -> Result<(), DiskError> {
         let corrupt = |why: String| DiskError::Corrupt { what: "the Raft log".into(), why };
         let mut last = self.base;
         for entry in &self.entries {
             if entry.index != last.index + 1 || entry.term < last.term {
                 let found = (entry.index, entry.term);
-                return Err(corrupt(format!("entry {found:?} follows {last:?}")));
+                return Err(corrupt(format!("entry {found:?} cannot follow {last:?}")));
             }
             last = LogPosition { index: entry.index, term: entry.term };
         }
@@ -172,17 +139,19 @@ impl LoadedLog {
         let commit = self.hard_state.commit;
         if !(self.base.index..=last.index).contains(&snapshot) {
             let range = (self.base.index, last.index);
-            return Err(corrupt(format!("a snapshot at {snapshot} with a log of {range:?}")));
+            return Err(corrupt(format!(
+                "snapshot index {snapshot} is outside the log range {range:?}"
+            )));
         }
         if !(snapshot..=last.index).contains(&commit) {
             let range = (snapshot, last.index);
-            return Err(corrupt(format!("commit {commit} is not inside {range:?}")));
+            return Err(corrupt(format!("commit index {commit} is outside the range {range:?}")));
         }
         Ok(())
     }
 }
 
-/// The log as raft-rs reads it.
+/// The [`Storage`] implementation for raft-rs.
 #[derive(Debug)]
 pub struct MemLog {
     hard_state: HardState,
@@ -195,7 +164,6 @@ pub struct MemLog {
 }
 
 impl MemLog {
-    /// The log that was loaded.
     pub fn new(loaded: &LoadedLog, conf: ConfState) -> Self {
         Self {
             hard_state: loaded.hard_state.clone(),
@@ -208,32 +176,29 @@ impl MemLog {
         }
     }
 
-    /// The last entry forgotten.
+    /// The last compacted entry.
     pub fn base(&self) -> LogPosition {
         self.base
     }
 
-    /// Bytes of all entries.
+    /// The approximate size of all entries.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The last entry's index.
     pub fn last(&self) -> u64 {
         self.base.index + self.entries.len() as u64
     }
 
-    /// The hard state.
     pub fn hard_state(&self) -> &HardState {
         &self.hard_state
     }
 
-    /// Replaces the hard state.
     pub fn set_hard_state(&mut self, hard_state: HardState) {
         self.hard_state = hard_state;
     }
 
-    /// Appends entries; those that are there from the first one's index on are cut off.
+    /// Appends entries, replacing any existing entries from the first one's index onwards.
     pub fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
         while self.last() >= first.index {
@@ -242,11 +207,12 @@ impl MemLog {
                 None => break,
             }
         }
+        debug_assert_eq!(first.index - 1, self.last(), "appended entries must continue the log");
         self.bytes += entries.iter().map(size).sum::<usize>();
         self.entries.extend(entries.iter().cloned());
     }
 
-    /// Starts again behind a snapshot.
+    /// Discards all entries. The log continues after `snapshot`.
     pub fn reset(&mut self, snapshot: LogPosition, conf: ConfState) {
         self.base = snapshot;
         self.entries.clear();
@@ -255,7 +221,7 @@ impl MemLog {
         self.offered.replace(None);
     }
 
-    /// Forgets all up to `base`.
+    /// Discards the entries up to and including `base`.
     pub fn compact(&mut self, base: LogPosition) {
         while self.base.index < base.index {
             match self.entries.pop_front() {
@@ -268,18 +234,18 @@ impl MemLog {
         }
     }
 
-    /// Replaces the configuration of the group.
     pub fn set_conf(&mut self, conf: ConfState) {
         self.conf = conf;
     }
 
-    /// Whether raft-rs asked for a snapshot that was not there. Asking clears it.
+    /// Returns whether raft-rs has requested a snapshot that was unavailable, and clears the
+    /// request.
     pub fn take_wanted(&self) -> bool {
         self.wanted.take()
     }
 
-    /// Offers a snapshot for the next time that raft-rs asks. It is used once: it is large, and the
-    /// next follower gets a newer one.
+    /// Provides a snapshot for the next request from raft-rs. It is used only once, because it is
+    /// large and the next follower should get a newer one.
     pub fn offer(&self, snapshot: Snapshot) {
         self.offered.replace(Some(snapshot));
     }
@@ -336,7 +302,7 @@ impl Storage for MemLog {
 
     fn snapshot(&self, request_index: u64, _to: u64) -> raft::Result<Snapshot> {
         match self.offered.take() {
-            // An older one is of no use: the entries that follow it are forgotten.
+            // An older snapshot is useless, because the entries after it have been compacted.
             Some(snapshot)
                 if snapshot.get_metadata().index >= request_index.max(self.base.index) =>
             {

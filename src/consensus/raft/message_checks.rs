@@ -1,5 +1,5 @@
-//! Checks the Raft messages of peers. raft-rs panics on some that no healthy peer sends; those are
-//! refused here first.
+//! Validates Raft messages from peers. raft-rs panics on some messages that no correct peer sends,
+//! so they are rejected before they reach it.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use protobuf::Message as _;
 use raft::eraftpb::{
     ConfChangeV2, ConfState, Entry, EntryType, Message as RaftMessage, MessageType,
 };
-use raft::{Raft, StateRole, Storage};
+use raft::{Raft, StateRole};
 
 use super::fatal_error::FatalError;
 use super::group_config::GroupConfig;
@@ -17,47 +17,50 @@ use crate::consensus::machine::StateMachine;
 use crate::id::NodeId;
 use crate::wire::MalformedMessage;
 
-/// Accepted terms are at most this, or at most [`TERM_STEP`] above this member's own. Elections
-/// never get that far, and a term near the largest number would overflow at every start.
+/// A message's term may exceed this value or the local term, whichever is greater, by at most
+/// [`TERM_STEP`]. Real elections never get that far, and a term near `u64::MAX` would overflow at
+/// every start.
 const PLAUSIBLE_TERM: u64 = 1 << 62;
 /// See [`PLAUSIBLE_TERM`].
 const TERM_STEP: u64 = 1 << 32;
 
-/// Why a message is not taken.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MessageRefusal {
-    /// It is ignored, as if it had been lost.
+    /// Ignore the message, as if it had been lost.
     Drop(String),
-    /// It shows that this member cannot go on.
+    /// The message proves that this member cannot continue.
     Fatal(FatalError),
 }
 
-/// Reads the bytes of a Raft message from `from`.
+/// Decodes a Raft message from `from` and performs the checks that need no Raft state.
 pub fn parse(from: NodeId, me: NodeId, bytes: &[u8]) -> Result<RaftMessage, MalformedMessage> {
     let malformed = |why: String| MalformedMessage { what: "Raft message", why };
     let mut message = RaftMessage::default();
     message.merge_from_bytes(bytes).map_err(|error| malformed(error.to_string()))?;
     if message.to != me.0 {
-        return Err(malformed(format!("it is for n{}, not for {me}", message.to)));
+        return Err(malformed(format!("addressed to n{}, but received by {me}", message.to)));
     }
     if message.from != from.0 {
-        return Err(malformed(format!("{from} sent it in the name of n{}", message.from)));
+        return Err(malformed(format!("sent by {from}, but claims to be from n{}", message.from)));
     }
     if !is_taken(message.get_msg_type()) {
-        return Err(malformed(format!("no peer sends {:?}", message.get_msg_type())));
+        return Err(malformed(format!(
+            "message type {:?} is not allowed from a peer",
+            message.get_msg_type()
+        )));
     }
     let is_question = message.get_msg_type() == MessageType::MsgReadIndex;
     if (message.term == 0) != is_question {
         let kind = message.get_msg_type();
-        return Err(malformed(format!("{kind:?} with term {}", message.term)));
+        return Err(malformed(format!("invalid term {} for {kind:?}", message.term)));
     }
     if message.priority != 0 || message.deprecated_priority != 0 {
-        return Err(malformed("no member has a priority".to_owned()));
+        return Err(malformed("election priority is not supported".to_owned()));
     }
     let reads =
         matches!(message.get_msg_type(), MessageType::MsgReadIndex | MessageType::MsgReadIndexResp);
     if reads && message.entries.len() != 1 {
-        return Err(malformed(format!("a read with {} contexts", message.entries.len())));
+        return Err(malformed(format!("expected 1 read context, found {}", message.entries.len())));
     }
     Ok(message)
 }
@@ -82,48 +85,50 @@ fn is_taken(kind: MessageType) -> bool {
     )
 }
 
-/// Looks at a message before raft-rs does.
+/// Checks a message against the current Raft state before raft-rs handles it.
 pub fn admit(raft: &Raft<MemLog>, message: &RaftMessage) -> Result<(), MessageRefusal> {
     if message.term < raft.term && message.term != 0 {
         return Ok(());
     }
     check(message.term <= raft.term.max(PLAUSIBLE_TERM).saturating_add(TERM_STEP), || {
-        format!("it is of term {}, and this member is in {}", message.term, raft.term)
+        format!("term {} is implausibly far ahead of the local term {}", message.term, raft.term)
     })?;
     if leads(message.get_msg_type()) && message.term == raft.term {
         let known = raft.leader_id;
         check(known == raft::INVALID_ID || known == message.from, || {
-            format!("n{} leads in term {}", known, raft.term)
+            format!("n{} is already the leader of term {}", known, raft.term)
         })?;
     }
     match message.get_msg_type() {
-        // raft-rs would pass it on in the name of the asker, who asks again anyway.
+        // raft-rs would forward the request under the requester's id, which the leader would
+        // reject. The requester retries anyway.
         MessageType::MsgReadIndex => {
-            check(raft.state == StateRole::Leader, || "this member does not lead".to_owned())
+            check(raft.state == StateRole::Leader, || "this node is not the leader".to_owned())
         }
         MessageType::MsgHeartbeat => heartbeat(raft, message),
         MessageType::MsgAppend => append(raft, message),
         MessageType::MsgAppendResponse if !message.reject => {
             let last = raft.raft_log.last_index();
             check(message.index <= last, || {
-                format!("{} is acknowledged, and the log ends at {last}", message.index)
+                format!("acknowledged index {} is beyond the last log index {last}", message.index)
             })
         }
         MessageType::MsgSnapshot => snapshot(message),
         MessageType::MsgTimeoutNow => check(message.from == raft.leader_id, || {
-            format!("n{} does not lead, and hands the lead over", message.from)
+            format!("leadership transfer from n{}, which is not the leader", message.from)
         }),
         _ => Ok(()),
     }
 }
 
-/// What only the leader of a term sends in it.
+/// Whether only the leader of a term sends this message type.
 fn leads(kind: MessageType) -> bool {
     use MessageType as T;
     matches!(kind, T::MsgAppend | T::MsgHeartbeat | T::MsgSnapshot)
 }
 
-/// A leader tells a follower only of what the follower had confirmed.
+/// The commit index in a heartbeat never exceeds what the follower has acknowledged, so a greater
+/// one proves that the follower has lost entries.
 fn heartbeat(raft: &Raft<MemLog>, message: &RaftMessage) -> Result<(), MessageRefusal> {
     let last = raft.raft_log.last_index();
     if message.commit <= last {
@@ -136,23 +141,28 @@ fn heartbeat(raft: &Raft<MemLog>, message: &RaftMessage) -> Result<(), MessageRe
 fn append(raft: &Raft<MemLog>, message: &RaftMessage) -> Result<(), MessageRefusal> {
     let mut index = message.index;
     let mut term = message.log_term;
-    // Past the end of a log raft-rs takes the term for 0, and so an entry of term 0 for known.
-    check((index == 0) == (term == 0), || format!("it follows ({index}, {term})"))?;
+    // raft-rs reports term 0 for an index beyond the log, so it would treat such a position as a
+    // match.
+    check((index == 0) == (term == 0), || {
+        format!("invalid previous entry (index {index}, term {term})")
+    })?;
     for entry in message.get_entries() {
-        check(is_known(entry), || format!("entry {} is of no kind known here", entry.index))?;
+        check(is_known(entry), || {
+            format!("entry {} has an unsupported type or is malformed", entry.index)
+        })?;
         let follows = Some(entry.index) == index.checked_add(1) && entry.term >= term.max(1);
         check(follows && entry.term <= message.term, || {
-            format!("entry ({}, {}) follows ({index}, {term})", entry.index, entry.term)
+            format!("entry ({}, {}) cannot follow ({index}, {term})", entry.index, entry.term)
         })?;
         (index, term) = (entry.index, entry.term);
     }
     let committed = raft.raft_log.committed;
-    let first = raft.store().first_index().unwrap_or(0);
+    let first = raft.store().base().index + 1;
     let clash = message.get_entries().iter().find(|entry| {
         (first..=committed).contains(&entry.index)
             && raft.raft_log.term(entry.index).is_ok_and(|term| term != entry.term)
     });
-    check(clash.is_none(), || "it changes a committed entry".to_owned())
+    check(clash.is_none(), || "append conflicts with a committed entry".to_owned())
 }
 
 fn is_known(entry: &Entry) -> bool {
@@ -174,18 +184,19 @@ fn snapshot(message: &RaftMessage) -> Result<(), MessageRefusal> {
     let meta = message.get_snapshot().get_metadata();
     let (index, term) = (meta.index, meta.term);
     check(machine.applied() == index, || {
-        format!("a snapshot of {index} holds the state of {}", machine.applied())
+        format!("snapshot for index {index} contains the state at index {}", machine.applied())
     })?;
     check(index > 0 && (1..=message.term).contains(&term), || {
-        format!("a snapshot of ({index}, {term}) in term {}", message.term)
+        format!("invalid snapshot position ({index}, {term}) in term {}", message.term)
     })?;
-    check(is_group(meta.get_conf_state()), || "a snapshot of a group that cannot be".to_owned())?;
+    check(is_group(meta.get_conf_state()), || "snapshot has an invalid configuration".to_owned())?;
     check(GroupConfig::from(meta.get_conf_state()) == *machine.conf(), || {
-        format!("a snapshot of {index} is of other voters than it holds")
+        format!("configuration in the metadata of snapshot {index} does not match its contents")
     })
 }
 
-/// Whether each member has one part in the group, or, while it changes, the two that go together.
+/// Whether `conf` has voters and gives each member one role, or a valid pair of roles in a joint
+/// configuration.
 fn is_group(conf: &ConfState) -> bool {
     let set = |ids: &[u64]| -> Option<BTreeSet<u64>> {
         let set: BTreeSet<u64> = ids.iter().copied().filter(|id| *id != 0).collect();

@@ -49,10 +49,10 @@ fn a_peer_speaks_in_its_own_name_to_this_node_and_sends_no_local_messages() {
     assert_eq!(parsed(&good), Ok(good.clone()));
     let mut foreign = good.clone();
     foreign.from = 3;
-    assert!(parsed(&foreign).unwrap_err().why.contains("in the name of n3"));
+    assert!(parsed(&foreign).unwrap_err().why.contains("claims to be from n3"));
     let mut stray = good;
     stray.to = 3;
-    assert!(parsed(&stray).unwrap_err().why.contains("for n3"));
+    assert!(parsed(&stray).unwrap_err().why.contains("addressed to n3"));
     for kind in [MessageType::MsgHup, MessageType::MsgPropose, MessageType::MsgBeat] {
         assert!(parsed(&message(kind)).is_err(), "{kind:?} was taken");
     }
@@ -173,8 +173,8 @@ fn a_term_has_one_leader_and_no_term_is_beyond_all_others() {
     assert_eq!(admit(&node.raft, &vote), Ok(()));
 }
 
-/// raft-rs would send the question on in the name of the asker, and the leader would take this node
-/// for a liar.
+/// raft-rs would forward the request under the requester's id, and the leader would reject it as
+/// forged.
 #[test]
 fn a_follower_does_not_pass_questions_on() {
     let mut node = follower();

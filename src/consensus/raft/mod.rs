@@ -1,16 +1,31 @@
-//! One member of the Raft group: raft-rs, its log and its disk, and its messages to the others.
+//! One member of the Raft group (Ongaro and Ousterhout), built on raft-rs and raft-engine.
 //!
-//! | file | what it decides |
+//! It uses these extensions from Ongaro's dissertation and etcd: pre-vote, check-quorum, learners,
+//! joint consensus, leadership transfer, ReadIndex reads, and proposal deduplication by request id.
+//!
+//! It differs from a plain raft-rs deployment in four ways:
+//! - **Disk writes are asynchronous.** Votes and acknowledgements are held until the writes before
+//!   them are durable, which is what Raft's safety requires. Heartbeat responses are not held, so a
+//!   slow disk does not cause elections.
+//! - **Peer messages are validated first,** because raft-rs panics on some invalid messages.
+//! - **A higher term is not always adopted immediately.** While a member has a live leader, it
+//!   drops such messages from an isolated peer. Raft tolerates message loss, so this affects only
+//!   liveness.
+//! - **Log loss is detected.** Raft assumes stable storage, so a node that has lost acknowledged
+//!   entries or a vote fails instead of participating. See also `membership::admission` and
+//!   `durability_marker`.
+//!
+//! | file | responsibility |
 //! |---|---|
-//! | `node` | one step of the member: what is sent, written and applied |
-//! | `message_checks`, `term_checks` | which messages of peers raft-rs gets to see |
-//! | `log`, `writer` | what raft-rs reads of the log, and which messages wait until it is durable |
-//! | `engine_disk`, `disk_thread`, `snapshot_file` | how the log and snapshots are written and read |
-//! | `proposals`, `proposal_results`, `dedup` | when a proposal is sent again, and that it is applied once |
-//! | `reads` | when a linearizable read may go on |
-//! | `group_config`, `group_changes` | who votes, and how that changes |
-//! | `founding`, `starting_stopping` | how a group begins, and how a leader that stops hands over |
-//! | `transport`, `frames` | how messages travel between nodes |
+//! | `node` | one Raft step: what is sent, persisted and applied |
+//! | `message_checks`, `term_checks` | which peer messages reach raft-rs |
+//! | `log`, `writer` | the in-memory log, and messages that wait for durability |
+//! | `engine_disk`, `disk_thread`, `snapshot_file` | storage of the log and snapshots |
+//! | `proposals`, `proposal_results`, `dedup` | retransmission and deduplication of proposals |
+//! | `reads` | linearizable reads |
+//! | `group_config`, `group_changes` | the voter configuration and leadership transfer |
+//! | `founding`, `starting_stopping` | bootstrap and graceful shutdown |
+//! | `transport`, `frames` | message delivery and fragmentation |
 
 pub(super) mod dedup;
 pub(super) mod disk_thread;

@@ -1,6 +1,5 @@
-//! One member of the Raft group: raft-rs, its log and the state machine, stepped from outside.
-//! Nothing here knows of time, threads or connections, so that a simulation drives it as the node
-//! does.
+//! One member of the Raft group: raft-rs, its log and the state machine. It uses no clock, threads
+//! or connections, so the simulation can drive it exactly as the driver does.
 
 use std::collections::BTreeMap;
 
@@ -29,49 +28,46 @@ use crate::wire::consensus::LogProposal;
 
 /// Ticks between a leader's heartbeats.
 const HEARTBEAT_TICKS: usize = 2;
-/// Fewest ticks without a heartbeat before an election; the most are twice as many.
+/// The minimum election timeout. The randomized timeout of a follower is up to twice as long.
 const ELECTION_TICKS: usize = 10;
-/// Ticks of silence after which a leader counts as dead.
+/// The number of ticks without contact after which the leader is presumed dead.
 const SILENT_TICKS: usize = 2 * ELECTION_TICKS;
-/// Bytes of entries in one append message: several fit into a network message.
+/// The entry bytes per append message, chosen so that several fit into one network message.
 const MAX_APPEND: u64 = 256 << 10;
-/// Append messages under way to one follower.
+/// The limit on in-flight append messages per follower.
 const MAX_INFLIGHT: usize = 64;
-/// Bytes proposed and not yet committed; more are dropped and proposed again later.
+/// Beyond this limit, proposals are dropped and resent later.
 const MAX_UNCOMMITTED: u64 = 64 << 20;
-/// Bytes applied before messages are looked at again.
+/// The entry bytes applied per step, so that messages are not starved.
 const MAX_APPLY: u64 = 4 << 20;
-/// Bytes of log after which a snapshot is taken even if the entries are few.
+/// The log size that triggers a snapshot regardless of the number of entries.
 const MAX_LOG: usize = 16 << 20;
 
-/// What a member is made of.
 #[derive(Debug, Clone)]
 pub struct RaftSettings {
-    /// Which node.
     pub me: NodeId,
-    /// The group that this member founds with others if its log is empty. Without it, it waits
-    /// until a group takes it in.
+    /// The configuration with which this member bootstraps an empty log. If `None`, it waits to be
+    /// added to an existing group.
     pub founds: Option<GroupConfig>,
-    /// Entries applied after which a snapshot is taken.
+    /// The number of applied entries between snapshots.
     pub snapshot_after: u64,
-    /// Seed of the election timeouts.
+    /// Seeds the randomized election timeouts.
     pub seed: u64,
 }
 
-/// What a step of a member brought.
+/// The output of one Raft step.
 #[derive(Debug, Default)]
 pub struct MemberStep {
-    /// Entries applied, in order.
+    /// The applied entries, in log order.
     pub applied: Vec<AppliedEntry>,
-    /// Reads that may be answered once their index is applied.
+    /// Reads that may proceed once their index is applied.
     pub reads: Vec<ReadState>,
-    /// The group changed: at which index, into what.
+    /// The applied configuration changes, with their log indexes.
     pub groups: Vec<(u64, GroupConfig)>,
-    /// The whole state was replaced by a snapshot.
+    /// Whether a snapshot replaced the entire state.
     pub restored: bool,
 }
 
-/// One member.
 pub struct RaftNode<D: RaftDisk> {
     pub(in crate::consensus) raw: RawNode<MemLog>,
     pub(in crate::consensus) writer: RaftLogWriter<D>,
@@ -81,13 +77,13 @@ pub struct RaftNode<D: RaftDisk> {
     snapshots: u64,
     timeouts: RaftTimeouts,
     pub(in crate::consensus) term_claims: TermClaims,
-    /// Messages to others beside those of raft-rs.
+    /// Outgoing leadership transfer notices, which are sent in addition to the messages of raft-rs.
     pub(in crate::consensus) news: Vec<RaftMessage>,
     settings: RaftSettings,
 }
 
 impl<D: RaftDisk> RaftNode<D> {
-    /// Starts from what the disk held.
+    /// Recovers from the log that was loaded from `disk`.
     pub fn open(settings: &RaftSettings, disk: D, loaded: LoadedLog) -> Result<Self, FatalError> {
         loaded.check()?;
         let machine = match &loaded.snapshot {
@@ -112,8 +108,9 @@ impl<D: RaftDisk> RaftNode<D> {
         Ok(node)
     }
 
-    /// Founds the group. To be done on an empty log only.
+    /// Initializes an empty log with the group's first configuration.
     pub fn found(&mut self, conf: GroupConfig) -> Result<(), FatalError> {
+        debug_assert_eq!(self.log().last(), 0, "only an empty log can be bootstrapped");
         let (loaded, begin) = begin(conf);
         self.writer.write_through(begin)?;
         self.look(&mut |_| ())?;
@@ -129,53 +126,48 @@ impl<D: RaftDisk> RaftNode<D> {
         self.enforce_timeout();
         let conf = self.machine.conf();
         if conf.voters() == [self.settings.me] && !conf.joint() {
-            // There is nobody to wait for.
+            // A sole voter does not need to wait for an election timeout.
             self.raw.campaign().map_err(|error| FatalError::Raft(error.to_string()))?;
         }
         Ok(())
     }
 
-    /// Notes the births of others' logs; durable on return.
+    /// Persists the log ids of other nodes. They are durable on return.
     pub fn witness(&mut self, births: &BTreeMap<NodeId, u64>) -> Result<(), FatalError> {
         Ok(self.writer.write_through(DiskWrite::Witness(births.clone()))?)
     }
 
-    /// The state.
     pub fn machine(&self) -> &StateMachine {
         &self.machine
     }
 
-    /// Its log.
     pub fn log(&self) -> &MemLog {
         self.raw.store()
     }
 
-    /// Snapshots written since the start, own and received.
+    /// The number of snapshots written since startup, including received ones.
     pub fn snapshots(&self) -> u64 {
         self.snapshots
     }
 
-    /// The current term.
     pub fn term(&self) -> u64 {
         self.raw.raft.term
     }
 
-    /// The commit index.
     pub fn commit(&self) -> u64 {
         self.raw.raft.raft_log.committed
     }
 
-    /// Whether this member leads.
     pub fn leads(&self) -> bool {
         self.raw.raft.state == StateRole::Leader
     }
 
-    /// Whether this member leads and has applied an entry of its own term.
+    /// Whether this member is the leader and has applied an entry of its own term.
     pub fn leads_firmly(&self) -> bool {
         self.leads() && self.raw.raft.apply_to_current_term()
     }
 
-    /// Who leads, as this member believes.
+    /// The leader, as far as this member knows.
     pub fn leader(&self) -> Option<NodeId> {
         match self.raw.raft.leader_id {
             0 => None,
@@ -183,19 +175,19 @@ impl<D: RaftDisk> RaftNode<D> {
         }
     }
 
-    /// Whether a leader was heard of lately, or this member leads. A learner never stops believing
-    /// in its leader, so raft-rs alone cannot tell.
+    /// Whether this member is the leader or has had recent contact with it. The leader id alone is
+    /// not enough, because a learner never clears it.
     pub fn hears_leader(&self) -> bool {
         self.leads() || self.leader().is_some() && self.raw.raft.election_elapsed < SILENT_TICKS
     }
 
-    /// Whether it takes no part because its disk makes no progress.
+    /// Whether the member has stopped participating because its disk is making no progress.
     pub fn stands_still(&self) -> bool {
         self.writer.is_stuck()
     }
 
-    /// One tick of its clock. It does not count towards an election while the disk is behind: the
-    /// messages of a candidate would wait for it.
+    /// Advances the logical clock. Ticks do not count towards the election timeout while writes are
+    /// pending, because a candidate's messages would have to wait for those writes.
     pub fn tick(&mut self) {
         self.writer.tick();
         self.term_claims.tick();
@@ -206,17 +198,17 @@ impl<D: RaftDisk> RaftNode<D> {
         self.enforce_timeout();
     }
 
-    /// Takes a message. An error is fatal; a message that makes no sense is dropped.
+    /// Handles a message. An invalid message is dropped; an error is fatal.
     pub fn step(&mut self, message: RaftMessage) -> Result<(), FatalError> {
         if self.writer.is_stuck() || self.writer.is_full() && carries(&message) {
-            // The message counts as lost.
+            // Backpressure: treat the message as lost.
             return Ok(());
         }
         match message_checks::admit(&self.raw.raft, &message) {
             Ok(()) => {}
             Err(MessageRefusal::Fatal(fatal)) => return Err(fatal),
             Err(MessageRefusal::Drop(why)) => {
-                tracing::warn!(from = message.from, %why, "Raft message dropped");
+                tracing::warn!(from = message.from, %why, "dropped an invalid Raft message");
                 return Ok(());
             }
         }
@@ -224,43 +216,43 @@ impl<D: RaftDisk> RaftNode<D> {
             return Ok(());
         }
         if let Err(error) = self.raw.step(message) {
-            tracing::debug!(%error, "Raft message not taken");
+            tracing::debug!(%error, "raft-rs rejected a message");
         }
         self.enforce_timeout();
         Ok(())
     }
 
-    /// Appends a proposal, if this member leads and has room. It may still be lost.
+    /// Appends a proposal if this member is the leader and the disk has capacity. An appended
+    /// proposal may still fail to commit.
     pub fn propose(&mut self, proposal: &LogProposal) -> bool {
         let room = !self.writer.is_stuck() && !self.writer.is_full();
         room && self.raw.propose(Vec::new(), entry::encode_entry(proposal)).is_ok()
     }
 
-    /// Asks for a read index; it comes back in [`MemberStep::reads`], or never.
+    /// Requests a read index. The result appears in [`MemberStep::reads`] unless the request is
+    /// lost.
     pub fn read_index(&mut self, context: Vec<u8>) {
         self.raw.read_index(context);
     }
 
-    /// A message to a node was not sent.
+    /// Reports that a message could not be sent to `node`.
     pub fn unreachable(&mut self, node: NodeId) {
         self.raw.report_unreachable(node.0);
     }
 
-    /// The outcome of a snapshot that was sent to a node. Without it raft-rs sends that node
-    /// nothing more.
+    /// Reports the outcome of a snapshot transfer. Until then, raft-rs sends `node` no entries.
     pub fn snapshot_sent(&mut self, node: NodeId, arrived: bool) {
         let status = if arrived { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
         self.raw.report_snapshot(node.0, status);
     }
 
-    /// Whether [`RaftNode::process`] has something to do.
     pub fn has_ready(&self) -> bool {
         self.raw.has_ready()
     }
 
-    /// Handles what is ready, and hands to the disk what it is to keep. Messages that need nothing
-    /// durable are sent at once, the others when the disk has it: a vote or an acknowledgement must
-    /// survive a crash.
+    /// Processes one `Ready` and submits its writes to the disk. Votes and acknowledgements must
+    /// survive a crash, so they are held until the writes are durable. Other messages are sent
+    /// immediately.
     pub fn process(&mut self, send: &mut dyn FnMut(RaftMessage)) -> Result<MemberStep, FatalError> {
         let mut step = MemberStep::default();
         let mut ready = self.raw.ready();
@@ -284,7 +276,7 @@ impl<D: RaftDisk> RaftNode<D> {
         Ok(step)
     }
 
-    /// Goes on with what waited for the disk.
+    /// Sends the messages whose writes have become durable, and reports those writes to raft-rs.
     pub fn look(&mut self, send: &mut dyn FnMut(RaftMessage)) -> Result<(), FatalError> {
         self.news.drain(..).for_each(&mut *send);
         if let Some(number) = self.writer.done(send)? {
@@ -343,6 +335,11 @@ impl<D: RaftDisk> RaftNode<D> {
 
     fn apply(&mut self, entries: &[Entry], step: &mut MemberStep) -> Result<(), FatalError> {
         for entry in entries {
+            debug_assert_eq!(
+                entry.index - 1,
+                self.machine.applied(),
+                "entries must be applied in order"
+            );
             match entry.get_entry_type() {
                 EntryType::EntryNormal if !entry.data.is_empty() => {
                     step.applied.push(self.machine.apply(entry.index, &entry.data)?);
@@ -358,12 +355,12 @@ impl<D: RaftDisk> RaftNode<D> {
 
     fn reconfigure(&mut self, entry: &Entry) -> Result<Option<(u64, GroupConfig)>, FatalError> {
         let malformed = |error: protobuf::ProtobufError| MalformedMessage {
-            what: "change of the voters",
+            what: "Raft configuration change",
             why: error.to_string(),
         };
         let mut change = ConfChangeV2::default();
         change.merge_from_bytes(&entry.data).map_err(malformed)?;
-        // Every node refuses a change that does not fit the configuration.
+        // An invalid change is rejected deterministically, so every node skips it.
         match self.raw.apply_conf_change(&change) {
             Ok(state) => {
                 let conf = GroupConfig::from(&state);
@@ -372,14 +369,15 @@ impl<D: RaftDisk> RaftNode<D> {
                 Ok(Some((entry.index, conf)))
             }
             Err(error) => {
-                tracing::warn!(%error, index = entry.index, "change of the voters not applied");
+                tracing::warn!(%error, index = entry.index, "skipped an invalid Raft configuration change");
                 self.machine.skip(entry.index);
                 Ok(None)
             }
         }
     }
 
-    /// Saves a snapshot and compacts the log, when enough was applied since the last one.
+    /// Saves a snapshot and compacts the log if enough entries were applied since the last
+    /// snapshot.
     pub fn maybe_snapshot(&mut self) -> Result<(), FatalError> {
         let index = self.machine.applied();
         let since = index - self.snapshot_at;
@@ -389,7 +387,7 @@ impl<D: RaftDisk> RaftNode<D> {
             return Ok(());
         }
         let Some(at) = self.position(index) else { return Ok(()) };
-        // A follower that is a little behind is served from the log rather than by a snapshot.
+        // Keep some entries, so that a slightly lagging follower does not need a snapshot.
         let keep = if large { 0 } else { self.snapshot_after / 4 };
         let base = index.saturating_sub(keep).max(self.log().base().index);
         let Some(base) = self.position(base) else { return Ok(()) };
@@ -406,7 +404,7 @@ impl<D: RaftDisk> RaftNode<D> {
         Some(LogPosition { index, term })
     }
 
-    /// Makes a snapshot of the state as it is now, if raft-rs looked for one for a follower.
+    /// Creates a snapshot of the current state if raft-rs has requested one for a follower.
     fn offer_snapshot(&mut self) {
         if !self.log().take_wanted() {
             return;
@@ -420,7 +418,7 @@ impl<D: RaftDisk> RaftNode<D> {
         tracing::info!(
             index = at.index,
             bytes = snapshot.compute_size(),
-            "snapshot for a follower"
+            "created a snapshot for a follower"
         );
         self.log().offer(snapshot);
     }
@@ -450,7 +448,7 @@ fn raw_node(
         .map_err(|error| FatalError::Raft(error.to_string()))
 }
 
-/// Whether a message contains something to write.
+/// Whether handling `message` would write entries or a snapshot.
 fn carries(message: &RaftMessage) -> bool {
     !message.get_entries().is_empty() || message.get_msg_type() == MessageType::MsgSnapshot
 }

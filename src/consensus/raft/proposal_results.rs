@@ -1,4 +1,4 @@
-//! The results of this node's proposals, from entries that are applied, or from a snapshot.
+//! Completes this node's proposals when their entries are applied or a snapshot covers them.
 
 use std::time::Instant;
 
@@ -33,8 +33,8 @@ impl<D: RaftDisk> ConsensusCore<D> {
         Ok(())
     }
 
-    /// A snapshot replaced entries that were never applied one by one here: their results and the
-    /// sessions that they opened or ended are read from the state.
+    /// Handles an installed snapshot. The entries that it covers were not applied individually, so
+    /// proposal results and session changes are recovered from the state machine.
     pub(in crate::consensus) fn restored(
         &mut self,
         now: Instant,

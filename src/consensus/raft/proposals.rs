@@ -1,6 +1,6 @@
-//! This node's open proposals. Pure. A proposal is sent to whoever leads, again to each new leader,
-//! and again when there is no result. It is done when an entry with its request id is applied here,
-//! never by its place in a queue.
+//! Tracks this node's pending proposals. A proposal is sent to the leader, and resent after a
+//! leader change or a timeout. It completes when an entry with its request id is applied on this
+//! node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,15 +11,16 @@ use super::dedup::WINDOW;
 use crate::id::{Incarnation, NodeId};
 use crate::wire::consensus::{ConsensusCommand, LogProposal, MAX_PROPOSALS, RequestId};
 
-/// Proposals of one node that may be open; more are refused with `ProposalsFull`.
+/// Further proposals are rejected with `ProposalsFull`.
 pub const MAX_OPEN: usize = 512;
-/// Bytes of proposals sent in one message, well below what a message may have.
+/// The proposal bytes per message, well below the message size limit.
 pub const MAX_BATCH: usize = 256 << 10;
-/// How long after it was sent an open proposal is sent again: a message or a log entry may have
-/// been lost without a change of leader.
+/// A pending proposal is resent after this interval, because a message or a log entry can be lost
+/// without a leader change.
 pub const RESEND: Duration = Duration::from_secs(1);
 
-/// Whether a peer may propose this: in its own name, and the end of its own session only.
+/// Whether peer `from` may submit `proposal`. A peer must use its own node id, and can expire only
+/// its own session.
 pub fn may_propose(from: NodeId, proposal: &LogProposal) -> bool {
     let own = match &proposal.command {
         ConsensusCommand::ExpireSession { session } => session.node == from,
@@ -28,16 +29,15 @@ pub fn may_propose(from: NodeId, proposal: &LogProposal) -> bool {
     own && proposal.id.node == from
 }
 
-/// Too many are open.
+/// Too many proposals or reads are pending.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProposalsFull;
 
-/// Proposals to hand to a leader.
+/// Proposals to send to the leader in one message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProposalBatch {
-    /// The leader.
     pub to: NodeId,
-    /// At most [`MAX_PROPOSALS`], and [`MAX_BATCH`] bytes.
+    /// At most [`MAX_PROPOSALS`] proposals and [`MAX_BATCH`] bytes.
     pub proposals: Vec<LogProposal>,
 }
 
@@ -50,7 +50,7 @@ struct OpenProposal {
     sent: Option<Instant>,
 }
 
-/// The open proposals of one life of a node.
+/// The pending proposals of one incarnation of a node.
 #[derive(Debug)]
 pub struct OpenProposals {
     node: NodeId,
@@ -61,28 +61,26 @@ pub struct OpenProposals {
 }
 
 impl OpenProposals {
-    /// No proposal is open. `numbers` holds the last number used in this life; it is shared so that
-    /// a driver that is started again in the same life does not repeat them.
+    /// `last_number` is the last proposal number of this incarnation. It is shared so that a
+    /// restarted driver does not reuse numbers.
     pub fn new(node: NodeId, incarnation: Incarnation, numbers: Arc<AtomicU64>) -> Self {
         Self { node, incarnation, numbers, open: BTreeMap::new(), leader: None }
     }
 
-    /// How many are open.
     pub fn len(&self) -> usize {
         self.open.len()
     }
 
-    /// A name for a proposal that is not tracked here.
+    /// Allocates a request id without tracking a proposal for it.
     pub fn next_id(&mut self) -> RequestId {
         self.id(self.numbers.fetch_add(1, Ordering::Relaxed) + 1)
     }
 
-    /// The name of an open proposal.
     pub fn id(&self, number: u64) -> RequestId {
         RequestId { node: self.node, incarnation: self.incarnation, number }
     }
 
-    /// Opens a proposal of `bytes` bytes; returns its number.
+    /// Starts tracking a proposal of `bytes` bytes, and returns its number.
     pub fn open(
         &mut self,
         command: ConsensusCommand,
@@ -100,7 +98,7 @@ impl OpenProposals {
         Ok(number)
     }
 
-    /// Somebody else leads now, or nobody: what is open goes to the new leader.
+    /// If the leader has changed, marks all pending proposals for resending.
     pub fn leader_is(&mut self, leader: Option<NodeId>) {
         if self.leader != leader {
             self.leader = leader;
@@ -108,8 +106,7 @@ impl OpenProposals {
         }
     }
 
-    /// An entry with this request id was applied here. Returns the number and how long it was open,
-    /// if it was.
+    /// Completes the proposal with this id. Returns its number and latency if it was pending.
     pub fn applied(&mut self, id: RequestId, now: Instant) -> Option<(u64, Duration)> {
         if id != self.id(id.number) {
             return None;
@@ -118,12 +115,12 @@ impl OpenProposals {
         Some((id.number, now.saturating_duration_since(open.since)))
     }
 
-    /// The numbers that are open: after a snapshot each may have been applied without being seen.
+    /// The numbers of all pending proposals.
     pub fn numbers(&self) -> Vec<u64> {
         self.open.keys().copied().collect()
     }
 
-    /// Gives up those whose deadline passed: nobody waits for them any more.
+    /// Removes the proposals whose deadline has passed, and returns their numbers.
     pub fn expire(&mut self, now: Instant) -> Vec<u64> {
         let late = |open: &OpenProposal| open.deadline <= now;
         let numbers: Vec<u64> =
@@ -132,7 +129,7 @@ impl OpenProposals {
         numbers
     }
 
-    /// Returns what is to be sent now, in order.
+    /// Returns the proposals that are due, in order, and marks them as sent.
     pub fn batches(&mut self, now: Instant) -> Vec<ProposalBatch> {
         let Some(to) = self.leader else { return Vec::new() };
         let (node, incarnation) = (self.node, self.incarnation);

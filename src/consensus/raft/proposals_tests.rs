@@ -73,8 +73,8 @@ fn proposals_are_matched_by_name_and_settled_once() {
     let mut test = test();
     test.open(10).unwrap();
     let now = test.now;
-    assert_eq!(test.proposals.applied(id(3, 1), now), None, "of an older life");
-    assert_eq!(test.proposals.applied(id(4, 2), now), None, "of nobody");
+    assert_eq!(test.proposals.applied(id(3, 1), now), None, "from an earlier incarnation");
+    assert_eq!(test.proposals.applied(id(4, 2), now), None, "never proposed");
     assert!(test.proposals.applied(id(4, 1), now).is_some());
     assert_eq!(test.proposals.applied(id(4, 1), now), None, "a second time");
 }

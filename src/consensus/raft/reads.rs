@@ -1,33 +1,31 @@
-//! Linearizable reads: a read waits until the leader, confirmed by a majority, has named its commit
-//! index, and until that index is applied here. Pure. Reads that begin together share one request
-//! to the leader.
+//! Linearizable reads with ReadIndex (section 6.4 of Ongaro's dissertation). The leader confirms
+//! its leadership with a majority and returns its commit index. The read proceeds once this node
+//! has applied that index. Concurrent reads share one request, called a round.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use crate::id::{Incarnation, NodeId};
 
-/// Reads that may be open on one node; more are refused with `Full`.
+/// Further reads are rejected with `Full`.
 pub const MAX_OPEN: usize = 4096;
-/// How long after it was asked a question is asked again: raft-rs drops those that find no leader,
-/// and messages may be lost.
+/// A ReadIndex request is repeated after this interval, because messages can be lost and raft-rs
+/// drops requests while there is no leader.
 pub const RESEND: Duration = Duration::from_millis(500);
 
-/// Length of a question's name.
 const CONTEXT_LEN: usize = 25;
 
-/// Why a read index is asked for; with the names below it makes a question's name unique in the
-/// cluster, for ever.
+/// The purpose of a ReadIndex request. Each purpose numbers its rounds separately.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum ReadPurpose {
-    /// Reads of this node.
+    /// Local read barriers.
     Read = 1,
-    /// Renewals of sessions that the leader is to grant.
+    /// Confirming leadership before session renewals are granted.
     Renewals = 2,
 }
 
-/// Writes a question's name.
+/// Encodes the context of a ReadIndex request, which is unique across nodes and restarts.
 pub fn context(
     purpose: ReadPurpose,
     node: NodeId,
@@ -42,7 +40,7 @@ pub fn context(
     bytes
 }
 
-/// Reads a question's name; `None` if it is of another life or node.
+/// Decodes a request context. Returns `None` if it belongs to another node or incarnation.
 pub fn parse(bytes: &[u8], node: NodeId, incarnation: Incarnation) -> Option<(ReadPurpose, u64)> {
     let number = u64::from_be_bytes(*bytes.last_chunk()?);
     let purpose = match bytes.first()? {
@@ -57,11 +55,10 @@ pub fn parse(bytes: &[u8], node: NodeId, incarnation: Incarnation) -> Option<(Re
 struct OpenRead {
     deadline: Instant,
     index: Option<u64>,
-    /// The first question asked after the read began: an older one may name an older index.
+    /// The first round started after the read began. An earlier round could return a stale index.
     round: Option<u64>,
 }
 
-/// The open reads of one node.
 #[derive(Debug, Default)]
 pub struct OpenReads {
     open: BTreeMap<u64, OpenRead>,
@@ -71,12 +68,12 @@ pub struct OpenReads {
 }
 
 impl OpenReads {
-    /// No reads. Questions are numbered after `after`.
+    /// Rounds are numbered from `number_base + 1`.
     pub fn new(after: u64) -> Self {
         Self { round: after, ..Self::default() }
     }
 
-    /// Opens a read; returns its number, or `None` if there are too many.
+    /// Starts a read and returns its number, or `None` if too many are pending.
     pub fn open(&mut self, deadline: Instant) -> Option<u64> {
         if self.open.len() >= MAX_OPEN {
             return None;
@@ -86,12 +83,12 @@ impl OpenReads {
         Some(self.next)
     }
 
-    /// Somebody else leads: the questions asked so far may be lost.
+    /// Makes the next round due immediately, because earlier requests may have been lost.
     pub fn leader_changed(&mut self) {
         self.asked = None;
     }
 
-    /// The number of a question to ask now, if there is one to ask.
+    /// Starts a round and returns its number, if one is due.
     pub fn ask(&mut self, now: Instant) -> Option<u64> {
         let waits = self.open.values().any(|open| open.index.is_none());
         let fresh = self.open.values().any(|open| open.round.is_none());
@@ -107,7 +104,7 @@ impl OpenReads {
         Some(self.round)
     }
 
-    /// A question was answered with an index: it serves the reads that began before it was asked.
+    /// Records the read index of a round for all reads that began before the round started.
     pub fn answered(&mut self, round: u64, index: u64) {
         for open in self.open.values_mut() {
             if open.index.is_none() && open.round.is_some_and(|first| first <= round) {
@@ -116,12 +113,12 @@ impl OpenReads {
         }
     }
 
-    /// This index is applied: returns the reads that are done.
+    /// Removes and returns the reads whose index has been applied.
     pub fn applied(&mut self, applied: u64) -> Vec<u64> {
         self.take(|open| open.index.is_some_and(|index| index <= applied))
     }
 
-    /// Gives up the reads whose deadline passed.
+    /// Removes and returns the reads whose deadline has passed.
     pub fn expire(&mut self, now: Instant) -> Vec<u64> {
         self.take(|open| open.deadline <= now)
     }

@@ -1,10 +1,9 @@
-//! raft-rs logs through slog; this hands its records to `tracing`.
+//! Forwards the slog records of raft-rs to `tracing`.
 
 use std::fmt::Write as _;
 
 use slog::{Drain, KV, Level, Logger, Never, OwnedKVList, Record, Serializer, o};
 
-/// A logger for raft-rs.
 pub fn logger() -> Logger {
     Logger::root(SlogBridge, o!())
 }
@@ -16,8 +15,8 @@ impl Drain for SlogBridge {
     type Err = Never;
 
     fn log(&self, record: &Record<'_>, values: &OwnedKVList) -> Result<(), Never> {
-        // raft-rs logs each vote and each election at info. That only helps to find faults, so it
-        // is one level lower here.
+        // raft-rs logs every vote and election at info level. That is useful only for debugging, so
+        // info and debug records are lowered by one level.
         match record.level() {
             Level::Critical | Level::Error => tracing::error!("{}", text(record, values)),
             Level::Warning => tracing::warn!("{}", text(record, values)),

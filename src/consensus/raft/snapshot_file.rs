@@ -1,8 +1,8 @@
-//! A snapshot of the state in a file of its own: written beside, synced, renamed into place; read
-//! with its checksum.
+//! Snapshot files. A snapshot is written to a temporary file, synced and renamed into place, and
+//! its checksum is verified on every read.
 //!
-//! Layout: magic (8 bytes), format version (4), index (8), term (8), length (8), BLAKE3 of all the
-//! rest (32), data. Numbers are big-endian.
+//! Layout: magic (8 bytes), format version (4), index (8), term (8), length (8), BLAKE3 hash of all
+//! other bytes (32), data. Integers are big-endian.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
@@ -37,27 +37,27 @@ pub fn read(dir: &Path, at: LogPosition) -> Result<Vec<u8>, DiskError> {
         |why: &str| DiskError::Corrupt { what: path.display().to_string(), why: why.to_owned() };
     let mut data = fs::read(&path).map_err(|error| match error.kind() {
         ErrorKind::NotFound => corrupt(&error.to_string()),
-        // The snapshot may be intact: one that cannot be read now must not be replaced.
+        // The file may be intact, so an I/O error must not be reported as corruption.
         _ => DiskError::of(format!("reading {}", path.display()), &error),
     })?;
     if data.len() < HEADER {
-        return Err(corrupt("it is shorter than its header"));
+        return Err(corrupt("the header is truncated"));
     }
     let stored: Vec<u8> = data.drain(..HEADER).collect();
     if stored[..8] != MAGIC[..] {
-        return Err(corrupt("it is no snapshot file"));
+        return Err(corrupt("not a snapshot file"));
     }
     if stored[8..12] != VERSION.to_be_bytes() {
-        return Err(corrupt("it has a format that this build does not read"));
+        return Err(corrupt("unsupported format version"));
     }
     if stored != header(at, &data) {
-        return Err(corrupt("its checksum does not match"));
+        return Err(corrupt("the checksum does not match"));
     }
     Ok(data)
 }
 
-/// Deletes all snapshot files but one, also half-written ones. Failing is harmless: the next
-/// snapshot tries again.
+/// Deletes all snapshot files except `keep`, including partially written ones. Errors are ignored,
+/// because the next snapshot retries.
 pub fn remove_others(dir: &Path, keep: Option<LogPosition>) {
     let keep = keep.map(|at| path(dir, at));
     let Ok(entries) = fs::read_dir(dir) else { return };

@@ -1,4 +1,4 @@
-//! How a member begins and ends: the group and the cluster are founded, the lead is handed over.
+//! Bootstrapping of the Raft group and the cluster, and the condition for a graceful exit.
 
 use super::fatal_error::FatalError;
 use super::log::RaftDisk;
@@ -7,7 +7,7 @@ use crate::consensus::membership::voters;
 use crate::wire::consensus::{ConsensusCommand, LogProposal};
 
 impl<D: RaftDisk> ConsensusCore<D> {
-    /// Founds the group as soon as that is safe.
+    /// Bootstraps the Raft log once admission allows it.
     pub(in crate::consensus) fn found_group(&mut self) -> Result<(), FatalError> {
         if self.admission.may_found()
             && let Some(conf) = self.founds.take()
@@ -18,8 +18,8 @@ impl<D: RaftDisk> ConsensusCore<D> {
         Ok(())
     }
 
-    /// The first leader says who belongs to the cluster. Others hold the same text, and a second
-    /// founding is refused.
+    /// On an established leader, proposes the command that creates the member table. All initial
+    /// members have the same command, and the state machine rejects a second one.
     pub(in crate::consensus) fn found(&mut self) {
         if self.led.is_none() || self.founding.is_none() {
             return;
@@ -34,8 +34,8 @@ impl<D: RaftDisk> ConsensusCore<D> {
         }
     }
 
-    /// Whether a node that stops has nothing left to do: its session is over, and somebody else
-    /// leads.
+    /// Whether a stopping node can exit: its session is closed, and it is not a leader that could
+    /// still transfer leadership.
     pub fn may_end(&self) -> bool {
         let conf = self.machine().conf();
         let nodes = self.machine().standings();

@@ -1,27 +1,30 @@
-//! Decides which messages with a newer term a member accepts. In Raft any message with a newer term
-//! deposes the leader, so one broken or hostile peer could do that again and again. Pure.
+//! Protects a healthy leader from disruption. In standard Raft, any message with a higher term
+//! deposes the leader, so one faulty or malicious peer could do so repeatedly. This module extends
+//! the leader stickiness of Ongaro's dissertation (section 4.2.3) from vote requests to all
+//! messages.
 //!
-//! A member is settled while it leads, or hears from its leader. What names a newer term then is
-//! dropped, as if it had been lost, unless
-//! - the leader has announced that it hands over to the claimant,
-//! - so many voters claim one that the others are not a majority, and
-//! - a claimant has gone on for long: it may have been cut off in the middle of an election that
-//!   it began, and is freed only by a new one. Each time it takes twice as long.
+//! While a member is the leader or is in contact with it, a message with a higher term (a *claim*)
+//! is dropped, unless one of these holds:
+//! - The leader has announced a leadership transfer to the sender.
+//! - So many voters claim a higher term that the others are not a majority.
+//! - The sender has persisted for a long time. It may have been partitioned during an election that
+//!   it started, in which case only a new election lets it rejoin. The required time doubles with
+//!   each accepted claim.
 //!
-//! A leader that the others have left loses its followers' answers, and is not settled any more.
+//! Dropping is safe because Raft tolerates message loss. A leader that has really been replaced
+//! stops receiving responses, steps down through check-quorum, and then accepts any term.
 
 use std::collections::BTreeMap;
 
 use raft::eraftpb::{Message as RaftMessage, MessageType};
 use raft::{CAMPAIGN_TRANSFER, INVALID_ID, Raft, StateRole, Storage};
 
-/// Ticks for which a claim is remembered.
+/// A claim lapses unless it is repeated within this many ticks.
 const LATELY: u64 = 20;
-/// Ticks that one peer claims for until it is believed, the first time.
+/// How long a single peer must persist before its first claim is accepted.
 const PATIENCE: u64 = 100;
-/// Most doublings of that, which makes it days.
+/// The limit on doublings of the delay, at which it amounts to days.
 const MAX_DOUBLED: u32 = 14;
-/// Peers whose claims are remembered.
 const MAX_PEERS: usize = 4096;
 
 #[derive(Debug, Clone, Copy)]
@@ -31,27 +34,26 @@ struct TermClaim {
     believed: u32,
 }
 
-/// The newer terms that peers have sent.
+/// The higher terms that peers have claimed.
 #[derive(Debug, Default)]
 pub struct TermClaims {
     now: u64,
     peers: BTreeMap<u64, TermClaim>,
-    /// In which term the leader hands over, and to whom.
+    /// The term and the target of the last announced leadership transfer.
     successor: Option<(u64, u64)>,
 }
 
 impl TermClaims {
-    /// One tick.
     pub fn tick(&mut self) {
         self.now += 1;
     }
 
-    /// The leader of this term hands over.
+    /// Records that the leader of `term` is transferring leadership to `to`.
     pub fn hands_over(&mut self, term: u64, to: u64) {
         self.successor = Some((term, to));
     }
 
-    /// Whether to take a message, as far as its term goes.
+    /// Records any claim in `message`, and returns whether its term allows it to be handled.
     pub fn believes<S: Storage>(&mut self, raft: &Raft<S>, message: &RaftMessage) -> bool {
         if message.term <= raft.term || !raises(message) || !is_settled(raft) {
             return true;
@@ -86,7 +88,7 @@ impl TermClaims {
         Some(*claim)
     }
 
-    /// Whether the voters that claim no newer term are not a majority.
+    /// Whether the voters without a recent claim are too few for a quorum.
     fn outnumbered<S: Storage>(&self, raft: &Raft<S>) -> bool {
         let claims =
             |id: &u64| self.peers.get(id).is_some_and(|claim| self.now - claim.last <= LATELY);
@@ -95,8 +97,8 @@ impl TermClaims {
     }
 }
 
-/// Whether raft-rs would adopt the term of a message. It refuses vote requests by itself while it
-/// hears from a leader, unless that hands over.
+/// Whether raft-rs would adopt the message's term. While it is in contact with a leader, it already
+/// ignores vote requests that are not part of a leadership transfer.
 fn raises(message: &RaftMessage) -> bool {
     match message.get_msg_type() {
         MessageType::MsgRequestPreVote => false,

@@ -1,5 +1,5 @@
-//! Election timeouts drawn from a seed. raft-rs draws its own from the thread's generator, which
-//! no simulation could replay; they are overwritten with ours whenever it may have drawn.
+//! Seeded election timeouts. raft-rs draws its timeouts from the thread's random generator, which a
+//! simulation cannot replay, so they are overwritten whenever it may have drawn a new one.
 
 use std::ops::RangeInclusive;
 
@@ -7,30 +7,29 @@ use raft::{INVALID_ID, RawNode, StateRole, Storage};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-/// A candidate waits up to this many times longer for votes, and longer still where its own disk is
-/// slow: the others' disks are probably slow too, and a candidate that starts again before their
-/// votes arrive never wins.
+/// The limit on a candidate's exponential backoff. A candidate also waits longer if its own disk is
+/// slow: the voters' disks are probably slow too, and a candidate that restarts its election before
+/// their votes arrive can never win.
 pub const LONGEST: usize = 4;
 
-/// The timeouts of one member.
 pub struct RaftTimeouts {
     rng: StdRng,
     range: RangeInclusive<usize>,
     drawn_for: Option<(u64, StateRole, u64)>,
     current: usize,
-    /// Elections begun since a leader was known.
+    /// The number of elections started since a leader was last known.
     elections: u32,
 }
 
 impl RaftTimeouts {
-    /// Timeouts inside `range`, in ticks.
+    /// `range` is in ticks.
     pub fn new(seed: u64, range: RangeInclusive<usize>) -> Self {
         let current = *range.start();
         Self { rng: StdRng::seed_from_u64(seed), range, drawn_for: None, current, elections: 0 }
     }
 
-    /// Sets the member's timeout; a new one is drawn when its term, role or leader changed. Its
-    /// disk took so many ticks last.
+    /// Sets the election timeout, drawing a new one if the term, role or leader has changed.
+    /// `disk_latency` is the duration of the last disk write, in ticks.
     pub fn enforce<S: Storage>(&mut self, raw: &mut RawNode<S>, disk: usize) {
         let state = (raw.raft.term, raw.raft.state, raw.raft.leader_id);
         if self.drawn_for != Some(state) {

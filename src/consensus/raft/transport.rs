@@ -1,4 +1,4 @@
-//! How consensus reaches the other nodes: over [`Net`], or inside one process in tests.
+//! The transport to other nodes: [`Net`] in production, or an in-memory one in tests.
 
 use std::time::Instant;
 
@@ -9,22 +9,21 @@ use crate::id::NodeId;
 use crate::net::{Net, SendError, ServiceId};
 use crate::wire::consensus::{ConsensusAnswer, ConsensusMessage, ConsensusRequest};
 
-/// The way to the other nodes. Messages may be lost.
+/// An unreliable transport: messages may be lost.
 pub trait RaftTransport: Send + Sync + 'static {
-    /// Queues a message; never waits.
+    /// Queues a message without blocking.
     fn send(&self, to: NodeId, message: &ConsensusMessage, body: Bytes) -> Result<(), SendError>;
-    /// Asks, and waits for the answer; the error says why there is none.
+    /// Sends a request and waits for the response.
     fn request(
         &self,
         to: NodeId,
         request: ConsensusRequest,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<ConsensusAnswer, String>>;
-    /// Why a node cannot be reached now; `None` if it can.
+    /// The reason why `node` is unreachable, or `None` if it is reachable.
     fn why_down(&self, node: NodeId) -> Option<String>;
 }
 
-/// Over the node's connections.
 pub struct NetTransport(pub Net);
 
 impl RaftTransport for NetTransport {
@@ -42,16 +41,17 @@ impl RaftTransport for NetTransport {
         Box::pin(async move {
             let reply = net.request(to, ServiceId::Consensus, &request, Bytes::new(), deadline);
             let reply = reply.await.map_err(|error| error.to_string())?;
-            crate::wire::decode("answer", &reply.head).map_err(|error| error.to_string())
+            crate::wire::decode("consensus response", &reply.head)
+                .map_err(|error| error.to_string())
         })
     }
 
     fn why_down(&self, node: NodeId) -> Option<String> {
         let peers = self.0.peers().borrow().clone();
         match peers.get(&node) {
-            None => Some("it is not configured".into()),
+            None => Some("not a known peer".into()),
             Some(peer) if peer.up.is_some() => None,
-            Some(peer) => Some(peer.last_error.clone().unwrap_or_else(|| "no connection".into())),
+            Some(peer) => Some(peer.last_error.clone().unwrap_or_else(|| "not connected".into())),
         }
     }
 }

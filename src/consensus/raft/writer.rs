@@ -1,5 +1,9 @@
-//! Holds back what depends on the disk: messages that promise something durable, and the news for
-//! raft-rs that a step is durable. The member continues meanwhile. Pure.
+//! Tracks asynchronous log writes. Messages that depend on a write, and the notification to raft-rs
+//! that a `Ready` is persisted, are held until the write is durable. The member keeps running in
+//! the meantime.
+//!
+//! Each write that needs a sync gets the next sequence number. The predicates reflect the disk's
+//! progress as of the last poll.
 
 use std::collections::VecDeque;
 
@@ -7,36 +11,34 @@ use raft::eraftpb::{Message as RaftMessage, MessageType};
 
 use super::log::{DiskError, DiskWrite, RaftDisk};
 
-/// Bytes that may wait for the disk; beyond that no more entries are accepted.
+/// While more bytes than this are waiting for the disk, no entries are accepted.
 const MAX_WAITING: usize = 64 << 20;
-/// Ticks without progress of the disk after which a member stops sending: the others must not wait
-/// for ever for a leader that cannot write.
+/// A member stops participating after this many ticks without disk progress, so that a leader that
+/// cannot write is replaced.
 const STUCK_TICKS: u32 = 100;
 
-/// A member's disk, and the messages that wait for it.
 pub struct RaftLogWriter<D> {
     disk: D,
-    /// The mark of the last write that somebody waits for.
+    /// The sequence number of the last write that needs a sync.
     mark: u64,
     durable: u64,
-    /// The mark of the last snapshot.
+    /// The sequence number of the last snapshot write.
     snapshot: u64,
-    /// The step that brought the last one that came from the leader, until it is durable.
+    /// The number of the last `Ready` that installed a snapshot, until it is durable.
     reset: Option<u64>,
-    /// Writes that are not durable: their marks and sizes.
+    /// The sequence number and size of each write that is not durable yet.
     waiting: VecDeque<(u64, usize)>,
     bytes: usize,
-    /// Steps of raft-rs, and the marks that they wait for.
+    /// For each unpersisted `Ready`, the sequence number that it waits for and its own number.
     steps: VecDeque<(u64, u64)>,
     held: VecDeque<(u64, RaftMessage)>,
-    /// Ticks since the disk was idle or went on.
+    /// Ticks since the disk was last idle or made progress.
     behind: u32,
-    /// Ticks that it needed to go on, the last time.
+    /// The value of `ticks_without_progress` when the disk last made progress.
     took: u32,
 }
 
 impl<D: RaftDisk> RaftLogWriter<D> {
-    /// Nothing waits.
     pub fn new(disk: D) -> Self {
         Self {
             disk,
@@ -53,43 +55,39 @@ impl<D: RaftDisk> RaftLogWriter<D> {
         }
     }
 
-    /// Whether all that was written is durable, as far as was looked.
+    /// Whether all writes that need a sync are durable.
     pub fn is_idle(&self) -> bool {
         self.durable >= self.mark
     }
 
-    /// Whether the last snapshot is durable, as far as was looked.
     pub fn has_snapshot(&self) -> bool {
         self.durable >= self.snapshot
     }
 
-    /// Whether a step that brought a snapshot from the leader is not durable yet, as far as was
-    /// looked.
+    /// Whether a snapshot from the leader is still waiting to become durable.
     pub fn is_reset(&self) -> bool {
         self.reset.is_some()
     }
 
-    /// Whether too much waits to take entries.
+    /// Whether the write backlog is too large to accept more entries.
     pub fn is_full(&self) -> bool {
         self.bytes > MAX_WAITING
     }
 
-    /// Whether the disk has made no progress for long.
+    /// Whether the disk has made no progress for [`STUCK_TICKS`].
     pub fn is_stuck(&self) -> bool {
         self.behind >= STUCK_TICKS
     }
 
-    /// How many ticks the disk took the last time.
     pub fn took(&self) -> usize {
         self.took as usize
     }
 
-    /// One tick.
     pub fn tick(&mut self) {
         self.behind = if self.is_idle() { 0 } else { self.behind.saturating_add(1) };
     }
 
-    /// Hands a write to the disk.
+    /// Submits a write without waiting for it.
     pub fn write(&mut self, write: DiskWrite) -> Result<(), DiskError> {
         if write.syncs() {
             self.mark += 1;
@@ -103,7 +101,7 @@ impl<D: RaftDisk> RaftLogWriter<D> {
         self.look()
     }
 
-    /// Hands a write to the disk, and waits until it is durable.
+    /// Submits a write and blocks until it is durable.
     pub fn write_through(&mut self, write: DiskWrite) -> Result<(), DiskError> {
         self.write(write)?;
         self.disk.settle()?;
@@ -122,7 +120,8 @@ impl<D: RaftDisk> RaftLogWriter<D> {
         Ok(())
     }
 
-    /// Sends a message as soon as what was written so far is durable.
+    /// Sends a message once all earlier writes are durable, or immediately if it does not depend on
+    /// them.
     pub fn send(&mut self, message: RaftMessage, send: &mut dyn FnMut(RaftMessage)) {
         if self.is_idle() || is_free(&message) {
             send(message);
@@ -131,14 +130,18 @@ impl<D: RaftDisk> RaftLogWriter<D> {
         }
     }
 
-    /// A step of raft-rs was handed to the disk, maybe with a snapshot from the leader.
+    /// Records that all writes of `Ready` number `number` have been submitted.
     pub fn stepped(&mut self, number: u64, reset: bool) {
+        debug_assert!(
+            self.steps.back().is_none_or(|(_, last)| *last < number),
+            "`Ready` numbers must increase"
+        );
         self.steps.push_back((self.mark, number));
         self.reset = if reset { Some(number) } else { self.reset };
     }
 
-    /// Looks how far the disk is: sends what waited for it, and returns the last step that is
-    /// durable now.
+    /// Polls the disk, sends the messages that were waiting for it, and returns the number of the
+    /// last `Ready` that has become durable.
     pub fn done(&mut self, send: &mut dyn FnMut(RaftMessage)) -> Result<Option<u64>, DiskError> {
         self.look()?;
         let durable = self.durable;
@@ -154,9 +157,9 @@ impl<D: RaftDisk> RaftLogWriter<D> {
     }
 }
 
-/// Whether a message promises nothing that the disk could forget. An answer to a heartbeat says
-/// that its sender knows of no later term now: were that term forgotten, it could still not have
-/// voted for another leader before it answered.
+/// Whether a message is safe to send before earlier writes are durable. A heartbeat response states
+/// only that its sender knows no later term. Even if a crash lost the current term, the sender
+/// could not have voted for another leader before it responded.
 fn is_free(message: &RaftMessage) -> bool {
     matches!(message.get_msg_type(), MessageType::MsgHeartbeatResponse | MessageType::MsgReadIndex)
 }

@@ -1,6 +1,6 @@
-//! This node's own session: opened at the start and whenever it ended, renewed with the leader.
-//! Pure. It is live until a session's length after the last granted renewal was *sent*, on this
-//! node's monotonic clock.
+//! The node's side of its session. The session is opened at startup, reopened whenever it expires,
+//! and renewed with the leader. It is live for one TTL after the last granted renewal was *sent*,
+//! measured on this node's monotonic clock.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -8,21 +8,19 @@ use std::time::{Duration, Instant};
 use crate::id::{Incarnation, NodeId};
 use crate::wire::consensus::{RenewalRequest, SessionId};
 
-/// Renewals go out this often per session length: several may be lost.
+/// Renewals are frequent enough that several can be lost.
 const RENEWALS: u32 = 6;
-/// Renewals remembered that were not answered.
 const MAX_UNANSWERED: usize = 64;
 
-/// What is to be done for the session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SessionAction {
-    /// Propose to open it.
+    /// Propose opening a session.
     Open,
-    /// Send this to the leader.
+    /// Send this renewal to the leader.
     Renew(NodeId, RenewalRequest),
 }
 
-/// The session of one life of a node.
+/// The session of one incarnation of a node.
 #[derive(Debug)]
 pub struct SessionLease {
     node: NodeId,
@@ -39,7 +37,7 @@ pub struct SessionLease {
 }
 
 impl SessionLease {
-    /// No session yet. Renewals are numbered after `after`.
+    /// Starts without a session. Renewals are numbered from `number_base + 1`.
     pub fn new(node: NodeId, incarnation: Incarnation, length: Duration, after: u64) -> Self {
         Self {
             node,
@@ -56,18 +54,17 @@ impl SessionLease {
         }
     }
 
-    /// Until when the session is live; `None` when it is not.
+    /// When the lease expires, or `None` if there is no lease. The time may be in the past.
     pub fn live_until(&self) -> Option<Instant> {
         self.live_until
     }
 
-    /// The session, if it is open.
     pub fn session(&self) -> Option<SessionId> {
         self.session
     }
 
-    /// A session of any node was opened. It is this node's only if it is of this life: after a
-    /// restart the log still tells of older ones.
+    /// Handles the opening of any node's session. Sessions of this node's earlier incarnations,
+    /// which reappear when the log is replayed, are ignored.
     pub fn opened(&mut self, id: SessionId) {
         if id.node == self.node && id.incarnation == self.incarnation {
             self.forget();
@@ -75,19 +72,19 @@ impl SessionLease {
         }
     }
 
-    /// A session of any node ended.
+    /// Handles the end of any node's session.
     pub fn ended(&mut self, id: SessionId) {
         if self.session == Some(id) {
             self.forget();
         }
     }
 
-    /// A proposal to open it was settled or given up.
+    /// Reports that the proposal to open the session was applied or has failed.
     pub fn open_settled(&mut self) {
         self.opening = false;
     }
 
-    /// The node stops: the session is not live from now on. Returns it, to be ended.
+    /// Gives up the lease permanently. Returns the session, which the caller should expire.
     pub fn close(&mut self) -> Option<SessionId> {
         self.closed = true;
         self.live_until = None;
@@ -102,8 +99,8 @@ impl SessionLease {
         self.last_sent = None;
     }
 
-    /// What is to be done now; `applied` goes into the renewal. To be asked at each tick, and at
-    /// once when something changed.
+    /// Returns the action that is due, if any. Call it at every tick and after every change.
+    /// `applied` is reported to the leader in the renewal.
     pub fn next(
         &mut self,
         leader: Option<NodeId>,
@@ -114,6 +111,7 @@ impl SessionLease {
             return None;
         }
         let Some(session) = self.session else {
+            debug_assert!(self.live_until.is_none(), "a lease requires an open session");
             let open = !self.opening;
             self.opening = true;
             return open.then_some(SessionAction::Open);
@@ -132,7 +130,7 @@ impl SessionLease {
         Some(SessionAction::Renew(leader, RenewalRequest { session, number: self.number, applied }))
     }
 
-    /// A renewal was granted.
+    /// Extends the lease after the leader has granted renewal `number`.
     pub fn renewed(&mut self, session: SessionId, number: u64) {
         if self.closed || self.session != Some(session) {
             return;
