@@ -1,5 +1,5 @@
-//! The actor of one peer: a shell around [`PeerCore`] that performs its effects. Handlers do not
-//! wait; what takes time runs in a task and reports back.
+//! The actor for one peer: a shell around [`PeerCore`] that performs its effects. Handlers never
+//! block; slow work runs in a task that reports back with a message.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -18,18 +18,16 @@ use crate::net::shared::NetShared;
 use crate::net::slots::PeerSlot;
 use crate::net::{Peer, serving};
 
-/// The actor.
 pub(super) struct PeerActor;
 
-/// Its state.
 pub(super) struct PeerState {
     node: NodeId,
     slot: Arc<PeerSlot>,
     shared: Arc<NetShared>,
     core: PeerCore,
-    /// The attempt to dial that is under way.
+    /// The dial attempt in progress.
     dialing: Option<AbortHandle>,
-    /// Serves the newest connection.
+    /// The newest link and the task that serves it.
     serving: Option<(Arc<PeerLink>, JoinHandle<()>)>,
 }
 
@@ -63,7 +61,7 @@ impl Actor for PeerActor {
                 (PeerEvent::Arrived { link, incarnation }, Some(established))
             }
             #[cfg(test)]
-            PeerMsg::Panic => panic!("asked to"),
+            PeerMsg::Panic => panic!("panic injected by a test"),
         };
         let mut arrived = arrived;
         for effect in state.core.handle(event, Instant::now(), rand::random()) {
@@ -91,24 +89,24 @@ impl PeerState {
                 }
             }
             PeerEffect::Replace { link } => {
-                let why = "a newer connection took its place".to_owned();
+                let why = "replaced by a newer connection".to_owned();
                 self.close(link, &ProtocolFault { code: CloseCode::Replaced, why });
             }
             PeerEffect::Discard { why } => {
                 if let Some(established) = arrived.take() {
-                    tracing::info!(peer = %self.node, why, "a connection is refused");
+                    tracing::info!(peer = %self.node, why, "rejected a connection from the peer");
                     for conn in &established.conns {
                         conn.close(CloseCode::Refused.into(), why.as_bytes());
                     }
                 }
             }
             PeerEffect::Down { why } => {
-                tracing::warn!(peer = %self.node, why, "the peer is down");
+                tracing::warn!(peer = %self.node, why, "lost the connection to the peer");
                 self.shared.set_down(&self.slot, &why);
             }
             PeerEffect::Note { why } => {
                 if self.shared.note(self.node, &why) {
-                    tracing::warn!(peer = %self.node, why, "there is no connection to the peer");
+                    tracing::warn!(peer = %self.node, why, "failed to connect to the peer");
                 }
             }
             PeerEffect::Drain { link } => match &self.serving {
@@ -129,7 +127,7 @@ impl PeerState {
                 Ok(established) => PeerMsg::Arrived(established),
                 Err(why) => PeerMsg::Event(PeerEvent::Failed { attempt, why }),
             };
-            // An actor that is gone has nobody to tell.
+            // If the actor has stopped, the result is no longer needed.
             let _ = myself.send_message(message);
         };
         self.dialing = Some(self.shared.runtime.spawn(task.instrument(span)).abort_handle());
@@ -163,7 +161,7 @@ impl PeerState {
         let span = tracing::info_span!("link", peer = %self.node, link = number);
         let served = Arc::clone(&link);
         let task = async move {
-            // The messages of the previous connection are handled first, so that the order is kept.
+            // Deliver the previous link's messages first, to preserve their order.
             if let Some((_, before)) = before {
                 let _ = before.await;
             }
@@ -184,12 +182,12 @@ impl PeerState {
 }
 
 impl Drop for PeerState {
-    /// However the actor ends, its dialing task and its connection end with it: nothing would watch
-    /// them.
+    /// Aborts the dial task and closes the link however the actor terminates, because nothing else
+    /// supervises them.
     fn drop(&mut self) {
         self.give_up();
         if let Some((link, _)) = &self.serving {
-            let why = "the actor of this connection ended".to_owned();
+            let why = "the connection's actor terminated".to_owned();
             link.close(&ProtocolFault { code: CloseCode::Internal, why: why.clone() });
             self.shared.set_down(&self.slot, &why);
         }

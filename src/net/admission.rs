@@ -1,5 +1,5 @@
-//! Certificates for nodes that join. The private key stays with the new node, which proves that it
-//! has it.
+//! Certificate signing requests (CSRs) from joining nodes. The private key never leaves the new
+//! node; the signature on the request proves possession of it.
 
 use std::net::IpAddr;
 
@@ -12,26 +12,24 @@ use crate::net::identity::CertificateAuthority;
 use crate::net::identity_error::IdentityError;
 use crate::wire::members::KeyHash;
 
-/// Largest request taken, in bytes.
 const MAX_REQUEST: usize = 16 << 10;
-/// Bytes of an authority's hash in a join token.
+/// The length of the CA hash in a join token.
 const CA_HASH: usize = 16;
 
-/// A new key, and the request for a certificate over it.
+/// A private key and a signing request for it.
 pub struct NewKey {
     /// The private key, in PEM.
     pub key_pem: String,
-    /// The request, in PEM.
+    /// The signing request, in PEM.
     pub request_pem: String,
 }
 
 impl NewKey {
-    /// Makes a key.
     pub fn generate() -> Result<Self, IdentityError> {
         Self::from_pem(&KeyPair::generate()?.serialize_pem())
     }
 
-    /// A request over a key that was made before.
+    /// Creates a signing request for an existing key.
     pub fn from_pem(key_pem: &str) -> Result<Self, IdentityError> {
         let key = KeyPair::from_pem(key_pem)?;
         let request_pem = CertificateParams::default().serialize_request(&key)?.pem()?;
@@ -39,15 +37,15 @@ impl NewKey {
     }
 }
 
-/// A request for a certificate whose signature is right: the sender has the private key.
+/// A signing request whose signature has been verified, so the sender holds the private key.
 pub struct Admission(CertificateSigningRequestParams);
 
 impl Admission {
-    /// Reads and checks a request.
+    /// Parses a request and verifies its signature.
     pub fn parse(request_pem: &str) -> Result<Self, IdentityError> {
-        let bad = |why: String| IdentityError::Bad { what: "the certificate request", why };
+        let bad = |why: String| IdentityError::Bad { what: "certificate signing request", why };
         if request_pem.len() > MAX_REQUEST {
-            return Err(bad(format!("it is longer than {MAX_REQUEST} bytes")));
+            return Err(bad(format!("larger than the limit of {MAX_REQUEST} bytes")));
         }
         let request = CertificateSigningRequestParams::from_pem(request_pem);
         request.map(Self).map_err(|error| bad(error.to_string()))
@@ -58,7 +56,8 @@ impl Admission {
         KeyHash::of(&self.0.public_key.subject_public_key_info())
     }
 
-    /// The certificate, in PEM. Only the key of the request is used; the authority sets all else.
+    /// Issues the certificate, in PEM. Only the request's public key is used; the CA sets all other
+    /// fields.
     pub fn sign(
         &self,
         authority: &CertificateAuthority,
@@ -69,12 +68,11 @@ impl Admission {
     }
 }
 
-/// The part of a join token that names the authority: enough of its hash that nobody can forge
-/// another one.
+/// The part of a join token that identifies the CA: a prefix of its certificate's hash that is long
+/// enough to prevent forgery.
 pub fn authority_hash(cert_pem: &str) -> Result<String, IdentityError> {
-    let der = CertificateDer::from_pem_slice(cert_pem.as_bytes()).map_err(|error| {
-        IdentityError::Bad { what: "the authority's certificate", why: error.to_string() }
-    })?;
+    let der = CertificateDer::from_pem_slice(cert_pem.as_bytes())
+        .map_err(|error| IdentityError::Bad { what: "CA certificate", why: error.to_string() })?;
     let hash = blake3::hash(&der);
     Ok(hash.as_bytes().iter().take(CA_HASH).map(|byte| format!("{byte:02x}")).collect())
 }

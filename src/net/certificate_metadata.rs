@@ -1,5 +1,6 @@
-//! What a certificate says: whom it names, with which generation of the authority it was made, and
-//! when. The last two are in its subject, as `generation 3, issued 1763840000000`.
+//! The metadata in a node certificate: the node and cluster, the generation of the issuing CA, and
+//! the time of issue. The last two are stored in the subject, as
+//! `generation 3, issued 1763840000000`.
 
 use std::fmt;
 
@@ -11,15 +12,13 @@ use crate::id::{ClusterId, NodeId};
 use crate::net::identity_error::IdentityError;
 use crate::wire::members::KeyHash;
 
-/// What the names in certificates end with.
+/// The last label of the DNS name in a node certificate.
 const DOMAIN: &str = "faasm";
 
 /// The node and cluster that a certificate names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CertName {
-    /// The node.
     pub node: NodeId,
-    /// Its cluster.
     pub cluster: ClusterId,
 }
 
@@ -37,9 +36,9 @@ impl CertName {
         (parts.next() == Some(DOMAIN) && parts.next().is_none()).then_some(Self { node, cluster })
     }
 
-    /// The name in a certificate, which must have exactly one.
+    /// Reads the node name from a certificate, which must contain exactly one.
     pub fn of(der: &CertificateDer<'_>) -> Result<Self, IdentityError> {
-        let bad = |why: String| IdentityError::Bad { what: "the certificate", why };
+        let bad = |why: String| IdentityError::Bad { what: "certificate", why };
         let (_, cert) =
             x509_parser::parse_x509_certificate(der).map_err(|error| bad(error.to_string()))?;
         let names = cert.subject_alternative_name().map_err(|error| bad(error.to_string()))?;
@@ -51,7 +50,9 @@ impl CertName {
         );
         match (found.next(), found.next()) {
             (Some(name), None) => Ok(name),
-            _ => Err(bad("it must name one node, as in n3.<cluster id>.faasm".to_owned())),
+            _ => {
+                Err(bad("expected exactly one node name, such as n3.<cluster id>.faasm".to_owned()))
+            }
         }
     }
 }
@@ -59,26 +60,25 @@ impl CertName {
 /// The hash of the public key in a certificate.
 pub fn key_hash(der: &CertificateDer<'_>) -> Result<KeyHash, IdentityError> {
     let (_, cert) = x509_parser::parse_x509_certificate(der)
-        .map_err(|error| IdentityError::Bad { what: "the certificate", why: error.to_string() })?;
+        .map_err(|error| IdentityError::Bad { what: "certificate", why: error.to_string() })?;
     Ok(KeyHash::of(cert.public_key().raw))
 }
 
-/// When a certificate was made.
+/// When a certificate was issued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CertificateStamp {
-    /// The authority's generation then.
+    /// The generation of the CA at that time.
     pub generation: u64,
-    /// Milliseconds since 1970, by the clock of the node that made it; 0 if it does not say.
+    /// Unix time in milliseconds, by the issuing node's clock; 0 if the certificate has no stamp.
     pub issued_ms: u64,
 }
 
 impl CertificateStamp {
-    /// Now.
     pub(super) fn now(generation: u64) -> Self {
         Self { generation, issued_ms: clock::now_ms() }
     }
 
-    /// The text in the certificate.
+    /// The stamp as it is stored in the certificate's subject.
     pub(super) fn text(self) -> String {
         format!("generation {}, issued {}", self.generation, self.issued_ms)
     }
@@ -88,7 +88,7 @@ impl CertificateStamp {
         Some(Self { generation: generation.parse().ok()?, issued_ms: issued.parse().ok()? })
     }
 
-    /// That of a certificate; one that has none is of the first generation.
+    /// Reads a certificate's stamp. A certificate without one belongs to generation 1.
     fn of(cert: &X509Certificate<'_>) -> Self {
         let mut units = cert.subject().iter_organizational_unit();
         let stamp = units.find_map(|unit| Self::parse(unit.as_str().ok()?));
@@ -96,31 +96,28 @@ impl CertificateStamp {
     }
 }
 
-/// What a node shows with its certificate.
+/// The metadata of the certificate that a node presents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ShownStamp {
-    /// Whom it names.
     pub name: CertName,
-    /// Its public key.
     pub key: KeyHash,
-    /// When it was made.
     pub stamp: CertificateStamp,
 }
 
 impl ShownStamp {
-    /// By this certificate.
     pub fn of(der: &CertificateDer<'_>) -> Result<Self, IdentityError> {
-        let (_, cert) = x509_parser::parse_x509_certificate(der).map_err(|error| {
-            IdentityError::Bad { what: "the certificate", why: error.to_string() }
-        })?;
+        let (_, cert) = x509_parser::parse_x509_certificate(der)
+            .map_err(|error| IdentityError::Bad { what: "certificate", why: error.to_string() })?;
         let key = KeyHash::of(cert.public_key().raw);
         Ok(Self { name: CertName::of(der)?, key, stamp: CertificateStamp::of(&cert) })
     }
 
-    /// Whether a node with these registered keys may show it to a node whose own certificate is of
-    /// generation `ours`. A node that had no session yet has no registered keys. A certificate of a
-    /// newer generation means that this node has missed a rotation, so the registered keys that it
-    /// knows are outdated.
+    /// Whether to accept this certificate from a peer with the registered `keys`, given the
+    /// generation of this node's own certificate.
+    ///
+    /// A peer that has never had a session has no registered keys, and may present any. A
+    /// certificate of a newer generation means that this node missed a rotation, so its list of
+    /// registered keys is outdated.
     pub(super) fn is_allowed(&self, keys: &[KeyHash], ours: u64) -> bool {
         keys.is_empty() || keys.contains(&self.key) || self.stamp.generation > ours
     }

@@ -1,4 +1,4 @@
-//! What can go wrong with connections, and how the ends of a connection tell each other.
+//! Connection errors, and the close codes that report them to the peer.
 
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -9,94 +9,83 @@ use crate::id::NodeId;
 use crate::net::certificate_metadata::CertName;
 use crate::net::identity_error::IdentityError;
 
-/// Most characters of a peer's text that are kept.
+/// The number of characters kept of a reason that a peer sends.
 const MAX_REASON: usize = 400;
 
-/// Why the component could not start.
+/// An error starting the network component.
 #[derive(Debug, thiserror::Error)]
 pub enum NetError {
-    /// The address cannot be listened on.
-    #[error("cannot listen on UDP {addr}; is another node running there?")]
-    Bind {
-        /// The address.
-        addr: SocketAddr,
-        /// What the system said.
-        source: std::io::Error,
-    },
-    /// The certificates are of no use.
+    #[error("failed to listen on UDP address {addr}; check whether another node is using it")]
+    Bind { addr: SocketAddr, source: std::io::Error },
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The certificate is another node's.
-    #[error("the certificate is that of {found}, and this node is {expected}: give it its own")]
-    WrongIdentity {
-        /// What the certificate names.
-        found: CertName,
-        /// What it should name.
-        expected: CertName,
-    },
-    /// A setting makes no sense.
-    #[error("bad [net] settings: {0}")]
+    #[error(
+        "the certificate was issued to {found}, but this node is {expected}; use this node's \
+         own certificate"
+    )]
+    WrongIdentity { found: CertName, expected: CertName },
+    #[error("invalid [net] settings: {0}")]
     Options(String),
-    /// There is no tokio runtime to run on.
-    #[error("no tokio runtime runs here: {0}")]
+    #[error("no tokio runtime is available: {0}")]
     Runtime(#[from] tokio::runtime::TryCurrentError),
 }
 
-/// Why something could not be sent.
+/// An error queueing a message. The message was not sent.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
-    /// No connection to the node now.
-    #[error("{0} is not reachable: {1}")]
+    /// The node is not connected, for the given reason.
+    #[error("node {0} is unreachable: {1}")]
     Down(NodeId, String),
-    /// The queue to it is full.
-    #[error("the queue to {0} is full: it takes messages slower than they are made")]
+    #[error(
+        "the send queue for node {0} is full; messages are queued faster than the node receives \
+         them"
+    )]
     Full(NodeId),
-    /// The message is larger than the protocol allows.
-    #[error("a message of {0} bytes exceeds the protocol's limit")]
+    #[error("a message of {0} bytes exceeds the protocol's size limit")]
     TooBig(usize),
 }
 
-/// Why a request got no answer.
+/// The reason why a request received no reply.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
-    /// It was not sent.
+    /// The request was not sent.
     #[error(transparent)]
     Send(#[from] SendError),
-    /// The deadline passed; it may have been done.
-    #[error("{0} did not answer in time")]
+    /// The deadline passed. The peer may have executed the request.
+    #[error("the request to node {0} timed out")]
     TimedOut(NodeId),
-    /// The connection was lost; it may have been done.
-    #[error("the connection to {0} was lost before it answered")]
+    /// The connection was lost. The peer may have executed the request.
+    #[error("the connection to node {0} was lost before it replied")]
     Lost(NodeId),
-    /// The peer dropped the request, or answered what is not an answer.
-    #[error("{0} gave no answer: {1}")]
+    /// The peer failed or dropped the request, or sent an invalid reply.
+    #[error("the request to node {0} failed: {1}")]
     Bad(NodeId, String),
 }
 
-/// Why a node closed a connection, as the other end sees it. Values are part of the protocol; 0 is
-/// what quinn sends when a connection is merely dropped.
+/// The QUIC application error code with which a node closes a connection. The values are part of
+/// the protocol; quinn sends 0 when a connection is simply dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u32)]
 pub(super) enum CloseCode {
-    /// The node stops.
+    /// This node is shutting down.
     Stopping = 1,
-    /// The other end is not allowed as a peer.
+    /// The remote node is not accepted as a peer.
     Refused = 2,
-    /// A newer connection took its place.
+    /// A newer connection replaced this one.
     Replaced = 3,
-    /// The other end sent what no honest peer sends.
+    /// The remote node violated the protocol.
     Malformed = 4,
-    /// A part of this node failed.
+    /// A task or actor on this node failed.
     Internal = 5,
-    /// The other end is not a member of the cluster any more.
+    /// The remote node was removed from the cluster while it was connected.
     Removed = 6,
-    /// The other end's key is not registered any more.
+    /// The remote node's key is no longer registered.
     Revoked = 7,
-    /// The other end asks for a connection and is not a member of the cluster any more.
+    /// The remote node tried to connect after it was removed from the cluster.
     Expelled = 8,
 }
 
-/// Whether the other end closed a connection because this node is not a member any more.
+/// Whether the peer closed the connection because this node was removed from the cluster.
 pub(super) fn says_removed(error: &ConnectionError) -> bool {
     let gone = [CloseCode::Removed, CloseCode::Expelled].map(VarInt::from);
     matches!(error, ConnectionError::ApplicationClosed(close) if gone.contains(&close.error_code))
@@ -108,12 +97,11 @@ impl From<CloseCode> for VarInt {
     }
 }
 
-/// Why a connection is closed.
+/// The reason why this node closes a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ProtocolFault {
-    /// For the other end's program.
     pub code: CloseCode,
-    /// For people, on both ends.
+    /// A human-readable reason, which both nodes log.
     pub why: String,
 }
 
@@ -123,7 +111,7 @@ impl From<crate::wire::MalformedMessage> for ProtocolFault {
     }
 }
 
-/// How a connection to `other` ended, for people.
+/// Describes for an operator why the connection to `other` closed.
 pub(super) fn describe(other: impl Display, error: &ConnectionError) -> String {
     match error {
         ConnectionError::ApplicationClosed(close) => {
@@ -132,13 +120,16 @@ pub(super) fn describe(other: impl Display, error: &ConnectionError) -> String {
             if is(CloseCode::Stopping) {
                 format!("{other} is stopping")
             } else if is(CloseCode::Refused) || is(CloseCode::Expelled) {
-                format!("{other} refused this node: {reason}")
+                format!("{other} rejected this node: {reason}")
             } else if is(CloseCode::Replaced) {
-                format!("{other} took a newer connection")
+                format!("{other} switched to a newer connection")
             } else if is(CloseCode::Malformed) {
-                format!("{other} closed the connection for what this node sent: {reason}")
+                format!(
+                    "{other} closed the connection because this node violated the protocol: \
+                     {reason}"
+                )
             } else if is(CloseCode::Removed) || is(CloseCode::Revoked) {
-                format!("{other} cut this node off: {reason}")
+                format!("{other} disconnected this node: {reason}")
             } else {
                 format!("{other} closed the connection: {reason}")
             }
@@ -146,27 +137,30 @@ pub(super) fn describe(other: impl Display, error: &ConnectionError) -> String {
         ConnectionError::ConnectionClosed(close) => {
             let reason = printable(&close.reason);
             if is_tls(u64::from(close.error_code)) {
-                format!("{other} refused this node's TLS: {reason}; {TLS_HINT}")
+                format!("{other} rejected this node's TLS handshake: {reason}; {TLS_HINT}")
             } else {
                 format!("{other} closed the connection: {} {reason}", close.error_code)
             }
         }
         ConnectionError::TransportError(error) if is_tls(u64::from(error.code)) => {
-            format!("TLS with {other} failed: {}; {TLS_HINT}", printable(error.reason.as_bytes()))
+            format!(
+                "the TLS handshake with {other} failed: {}; {TLS_HINT}",
+                printable(error.reason.as_bytes())
+            )
         }
-        ConnectionError::TimedOut => format!("{other} is silent"),
-        ConnectionError::Reset => format!("{other} was restarted, or has forgotten the connection"),
+        ConnectionError::TimedOut => format!("{other} is not responding"),
+        ConnectionError::Reset => format!("{other} reset the connection; it may have restarted"),
         other_error => format!("the connection to {other} failed: {other_error}"),
     }
 }
 
-const TLS_HINT: &str = "give all nodes certificates of one authority, made with `faasm cert`; a \
-                        node that missed a rotation joins again with `--replace`";
+const TLS_HINT: &str = "all nodes need certificates from the same CA, created with `faasm cert`; \
+                        a node that missed a rotation must rejoin with `--replace`";
 
-/// Why a node that was removed gets no connection.
+/// The reason given to a removed node for closing or rejecting its connection.
 pub(super) fn removed_text(node: NodeId) -> String {
     format!(
-        "{node} was removed from the cluster; to come back, start it with an empty data directory \
+        "{node} was removed from the cluster; to rejoin, start it with an empty data directory \
          and `--join`"
     )
 }
@@ -176,7 +170,7 @@ fn is_tls(code: u64) -> bool {
     (0x100..0x200).contains(&code)
 }
 
-/// A peer's text, made fit for a log line.
+/// Sanitizes and truncates untrusted text for use in a log line.
 pub(super) fn printable(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes)
         .chars()
@@ -200,7 +194,7 @@ mod tests {
                 ConnectionError::ApplicationClosed(ApplicationClose { error_code: code, reason });
             describe(NodeId(2), &error)
         };
-        assert_eq!(close(CloseCode::Refused.into(), b"no"), "n2 refused this node: no");
+        assert_eq!(close(CloseCode::Refused.into(), b"no"), "n2 rejected this node: no");
         assert_eq!(close(CloseCode::Stopping.into(), b""), "n2 is stopping");
         assert_eq!(
             close(VarInt::from_u32(77), b"a\nb\x1b[2J\xff"),

@@ -1,15 +1,15 @@
-//! The format of messages on a service's stream. Knows nothing of connections.
+//! The framing of messages on a service's stream, without I/O.
 //!
-//! A frame is a header of fixed size, the head (an archive) and the body (bytes beside it). All
-//! numbers are little-endian:
+//! A frame consists of a fixed-size header, the head (an rkyv archive) and the body (a raw
+//! payload). All integers are little-endian:
 //!
-//! | bytes | what |
+//! | bytes | field |
 //! |---|---|
 //! | 0 | kind |
-//! | 1–3 | zero |
+//! | 1–3 | reserved, zero |
 //! | 4–7 | length of the head, at most [`MAX_HEAD`] |
 //! | 8–11 | length of the body, at most [`MAX_BODY`] |
-//! | 12–19 | request id; zero for a one-way message only |
+//! | 12–19 | request id; zero if and only if the frame is a one-way message |
 
 use bytes::{Buf, Bytes, BytesMut};
 use rkyv::util::AlignedVec;
@@ -17,47 +17,41 @@ use rkyv::util::AlignedVec;
 use crate::wire::calls::INLINE_MAX;
 use crate::wire::{MAX_HEAD, MalformedMessage};
 
-/// Bytes of a header.
 pub(super) const HEADER: usize = 20;
-/// Longest body: what calls send inline, with room for a part of a longer output.
+/// The maximum body size: a call's inline payload, plus one chunk of a larger output.
 pub(super) const MAX_BODY: usize = INLINE_MAX + (1 << 20);
-/// Longest text of a [`FrameKind::Failure`].
+/// The maximum size of the reason in a [`FrameKind::Failure`].
 pub(super) const MAX_FAILURE: usize = 512;
-/// A reply with a body of so many bytes is handed out before it, and the body as it comes.
+/// A reply with a body of at least this size is delivered before its body, which is streamed.
 const LONG_REPLY: usize = 128 << 10;
-/// A head buffer that grew beyond this for a rare large head is freed after it.
+/// A head buffer that grew beyond this size is freed instead of reused.
 const KEEP_HEAD: usize = 64 << 10;
 
-/// What a frame is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum FrameKind {
     /// A one-way message.
     Message = 1,
-    /// A request.
     Request = 2,
-    /// The answer to a request.
     Reply = 3,
-    /// There is no answer to a request; the head is text that says why.
+    /// A request failed; the head is the reason, as text.
     Failure = 4,
 }
 
-/// A frame that arrived.
+/// A decoded frame.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Frame<'a> {
-    /// What it is.
     pub kind: FrameKind,
-    /// The request it belongs to.
+    /// The request id, or 0 for a one-way message.
     pub id: u64,
-    /// Its archive, aligned for reading in place.
+    /// The archive, aligned for zero-copy access.
     pub head: &'a [u8],
-    /// The bytes beside it, in memory of their own.
+    /// The payload, in its own allocation. Empty if it is streamed.
     pub body: Bytes,
-    /// Or so many that follow, for [`FrameDecoder::piece`].
+    /// The size of a streamed body, to be read with [`FrameDecoder::take_body_chunk`]; otherwise 0.
     pub follows: usize,
 }
 
-/// What a header says.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct FrameHeader {
     kind: FrameKind,
@@ -67,10 +61,10 @@ struct FrameHeader {
     id: u64,
 }
 
-/// The header of a frame whose lengths are within the limits.
+/// Encodes a frame header.
 ///
 /// # Errors
-/// The whole length, when head or body is too long.
+/// Returns the combined length if the head or the body exceeds its limit.
 pub(super) fn header(
     kind: FrameKind,
     id: u64,
@@ -95,20 +89,20 @@ fn parse_header(bytes: &[u8; HEADER]) -> Result<FrameHeader, MalformedMessage> {
         2 => FrameKind::Request,
         3 => FrameKind::Reply,
         4 => FrameKind::Failure,
-        other => return Err(malformed(format!("{other} is no kind of frame"))),
+        other => return Err(malformed(format!("invalid frame kind {other}"))),
     };
     if bytes[1..4] != [0, 0, 0] {
-        return Err(malformed("bytes that must be zero are not".to_owned()));
+        return Err(malformed("reserved header bytes must be zero".to_owned()));
     }
     let (head, body) = (field(4), field(8));
     let id = u64::from_le_bytes([0, 1, 2, 3, 4, 5, 6, 7].map(|i| bytes[12 + i]));
     let max_head = if kind == FrameKind::Failure { MAX_FAILURE } else { MAX_HEAD };
     let max_body = if kind == FrameKind::Failure { 0 } else { MAX_BODY };
     if head > max_head || body > max_body {
-        return Err(malformed(format!("a head of {head} or a body of {body} bytes is too long")));
+        return Err(malformed(format!("the frame is too large (head {head} B, body {body} B)")));
     }
     if (id == 0) != (kind == FrameKind::Message) {
-        return Err(malformed(format!("request id {id} does not go with {kind:?}")));
+        return Err(malformed(format!("invalid request id {id} for frame kind {kind:?}")));
     }
     let follows = if kind == FrameKind::Reply && body >= LONG_REPLY { body } else { 0 };
     Ok(FrameHeader { kind, head, body: body - follows, follows, id })
@@ -118,22 +112,21 @@ fn malformed(why: String) -> MalformedMessage {
     MalformedMessage { what: "frame", why }
 }
 
-/// Makes frames of the bytes of one stream. Holds one frame at most, and allocates for it only
-/// after its lengths were checked.
+/// An incremental decoder for one stream. It buffers at most one frame, and allocates only after it
+/// has validated the lengths.
 pub(super) struct FrameDecoder {
     header: [u8; HEADER],
     filled: usize,
     parsed: Option<FrameHeader>,
     head: AlignedVec<16>,
     body: BytesMut,
-    /// The last frame was handed out: its head is to be cleared.
+    /// Whether the last frame was returned, so that the buffers must be reset before the next.
     done: bool,
-    /// Bytes of its body that are still to come.
+    /// The bytes of the last frame's streamed body that have not arrived yet.
     follows: usize,
 }
 
 impl FrameDecoder {
-    /// Before the first byte.
     pub(super) fn new() -> Self {
         Self {
             header: [0; HEADER],
@@ -146,15 +139,16 @@ impl FrameDecoder {
         }
     }
 
-    /// Takes from the front of `input` what it has of the body that follows the last frame.
+    /// Takes the next chunk of the last frame's streamed body from the front of `input`.
     pub(super) fn piece(&mut self, input: &mut Bytes) -> Option<Bytes> {
         let len = self.follows.min(input.len());
         self.follows -= len;
         (len > 0).then(|| input.split_to(len))
     }
 
-    /// Takes bytes from the front of `input` until a frame is whole. `None` when they are used up
-    /// first. Pieces that nobody took are passed over. After an error the stream is of no use.
+    /// Consumes bytes from the front of `input` until a frame is complete. Returns `None` if
+    /// `input` runs out first. Chunks of a streamed body that the caller did not take are skipped.
+    /// The decoder must not be used after an error.
     pub(super) fn next(
         &mut self,
         input: &mut Bytes,
@@ -176,7 +170,7 @@ impl FrameDecoder {
         let wanted = (header.head - self.head.len()).min(input.len());
         self.head.extend_from_slice(&input[..wanted]);
         input.advance(wanted);
-        // The body is copied: a slice would keep alive the whole packet buffer it came in.
+        // Copy the body, because a slice would keep the whole packet buffer allocated.
         let wanted = (header.body - self.body.len()).min(input.len());
         self.body.extend_from_slice(&input[..wanted]);
         input.advance(wanted);
@@ -320,7 +314,7 @@ mod tests {
         too_long[4..8].copy_from_slice(&u32::MAX.to_le_bytes());
         let mut decoder = FrameDecoder::new();
         let error = decoder.next(&mut Bytes::copy_from_slice(&too_long)).unwrap_err();
-        assert!(error.why.contains("too long"), "{error}");
+        assert!(error.why.contains("too large"), "{error}");
         assert_eq!((decoder.head.capacity(), decoder.body.capacity()), (0, 0));
     }
 

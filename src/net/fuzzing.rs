@@ -1,4 +1,4 @@
-//! Entry points for tests that feed malformed bytes to what connections take. Not part of the API.
+//! Entry points for tests that send malformed input to a connection. Not part of the API.
 
 use std::net::UdpSocket;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use super::pairing;
 use super::plane::Plane;
 use super::transport::RandomIds;
 
-/// Dials the data connection of `control`, whose hello was answered, on loopback.
+/// Dials, over loopback, the data connection for `control`, which has exchanged hellos.
 pub async fn data_connection(
     control: &Connection,
     mut config: ClientConfig,
@@ -26,7 +26,7 @@ pub async fn data_connection(
     pairing::join(control, data).await.ok()
 }
 
-/// A frame as bytes: `kind` is 1 to 4. `None` when its parts are too long.
+/// Encodes a frame of `kind` 1 to 4. Returns `None` if the head or the body is too large.
 pub fn frame(kind: u8, id: u64, head: &[u8], body: &[u8]) -> Option<Vec<u8>> {
     let kind = match kind {
         1 => FrameKind::Message,
@@ -38,8 +38,8 @@ pub fn frame(kind: u8, id: u64, head: &[u8], body: &[u8]) -> Option<Vec<u8>> {
     Some([&header[..], head, body].concat())
 }
 
-/// Cuts a stream's bytes into frames, as they come in pieces of `step`; `take` is given kind, head
-/// and body of each.
+/// Decodes a stream that arrives in chunks of `step` bytes, and calls `on_frame` with the kind,
+/// head and body of each frame.
 pub fn frames(
     bytes: &[u8],
     step: usize,
@@ -54,6 +54,6 @@ pub fn frames(
     }
     match decoder.is_between_frames() {
         true => Ok(()),
-        false => Err("the stream ends within a frame".to_owned()),
+        false => Err("the stream ended in the middle of a frame".to_owned()),
     }
 }

@@ -1,6 +1,6 @@
-//! The replacement of the cluster's authority. Until it is complete, nodes trust both, and the old
-//! authority has signed the new one. So a node that was down meanwhile and trusts only the old one
-//! can still connect and learn of the new one.
+//! Rotation of the cluster's certificate authority (CA). Until a rotation completes, nodes trust
+//! both CAs, and the new CA is cross-signed by the old one. A node that was down during the
+//! rotation and trusts only the old CA can therefore still connect and learn the new one.
 
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
@@ -9,21 +9,20 @@ use crate::net::certificate_metadata::key_hash;
 use crate::net::identity::CertificateAuthority;
 use crate::net::identity_error::IdentityError;
 
-/// What ends each certificate of a PEM text.
 const END: &str = "-----END CERTIFICATE-----";
 
-/// The certificates that stand for the old authority, taken apart.
+/// The CA certificates that a node uses, during a rotation or outside one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuthorityHandover {
-    /// All authorities to trust, in PEM.
+    /// All trusted CA certificates, in PEM.
     pub trusted: String,
-    /// What a node shows behind its certificate, in PEM: the new authority, signed by the old one,
-    /// for nodes that trust only that. Empty when no replacement is under way.
+    /// The new CA's certificate cross-signed by the old CA, in PEM. A node appends it to its chain
+    /// for peers that trust only the old CA. Empty unless a rotation is in progress.
     pub bridge: String,
 }
 
 impl AuthorityHandover {
-    /// From the authority's certificate and what stands for the one before.
+    /// Combines the current CA certificate with the bundle from [`Self::previous_bundle`], if any.
     pub fn of(current: &str, previous: Option<&str>) -> Result<Self, IdentityError> {
         let key = key_of(current)?;
         let mut handover = Self { trusted: with_end(current), bridge: String::new() };
@@ -40,7 +39,8 @@ impl AuthorityHandover {
         Ok(handover)
     }
 
-    /// What is to stand for `before` in the state while `successor` takes its place.
+    /// The PEM bundle that the cluster state holds during a rotation: the old CA's certificate and
+    /// the cross-signed certificate of its successor.
     pub fn previous(
         before: &CertificateAuthority,
         successor: &CertificateAuthority,
@@ -54,9 +54,8 @@ fn with_end(pem: &str) -> String {
 }
 
 fn key_of(pem: &str) -> Result<crate::wire::members::KeyHash, IdentityError> {
-    let der = CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|error| {
-        IdentityError::Bad { what: "the authority's certificate", why: error.to_string() }
-    })?;
+    let der = CertificateDer::from_pem_slice(pem.as_bytes())
+        .map_err(|error| IdentityError::Bad { what: "CA certificate", why: error.to_string() })?;
     key_hash(&der)
 }
 

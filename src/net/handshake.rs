@@ -1,7 +1,7 @@
-//! The hello: what happens on a new connection before it is used. Both sides say who they are on
-//! the first stream and each decides; the dialer adds the data connection (`pairing.rs`) and
-//! confirms. A side that refuses closes the connection with its reason. Connections that only prove
-//! a new key are handled in `renew.rs`.
+//! The application handshake that follows TLS on a new connection. Both nodes send a hello on the
+//! first stream, and each validates the other's. The dialer then opens the data connection
+//! (`pairing.rs`) and confirms. A node that rejects the other closes the connection with the
+//! reason. Connections that only prove a new key are handled in `renew.rs`.
 
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -19,19 +19,18 @@ use crate::net::plane::Plane;
 use crate::net::shared::NetShared;
 use crate::net::{pairing, renew};
 
-/// What the dialer confirms with.
+/// The byte with which the dialer confirms the handshake.
 const READY: u8 = 1;
 
-/// Why a connection was not made.
+/// An incoming connection whose handshake failed.
 #[derive(Debug)]
 pub(super) struct RejectedConnection {
-    /// The peer it concerns, if that is known or at least likely.
+    /// The peer, if it was identified by its certificate or guessed from its address.
     pub node: Option<NodeId>,
-    /// For people.
     pub why: String,
 }
 
-/// Dials a peer.
+/// Connects to a peer and performs the handshake.
 pub(super) async fn dial(
     shared: &NetShared,
     node: NodeId,
@@ -43,7 +42,7 @@ pub(super) async fn dial(
         let greeted = greet(shared, node, &conn).await;
         greeted.inspect_err(|_| shared.hear_end(node, conn.close_reason().as_ref()))
     });
-    dialed.await.unwrap_or_else(|_| Err(format!("{node} does not answer at {addr}")))
+    dialed.await.unwrap_or_else(|_| Err(format!("timed out connecting to {node} at {addr}")))
 }
 
 fn connect(
@@ -56,17 +55,21 @@ fn connect(
     shared
         .endpoint(plane)
         .connect_with(shared.tls_identity.dial(plane), addr, &name)
-        .map_err(|error| format!("{node} cannot be dialed at {addr}: {error}"))
+        .map_err(|error| format!("failed to connect to {node} at {addr}: {error}"))
 }
 
-/// Both connections, if the other end of `data` is the one that passed the hello.
+/// Pairs the two connections, provided that the peer presented the same certificate on both.
 fn paired(
     control: &Connection,
     data: Connection,
     shown: ShownStamp,
 ) -> Result<[Connection; 2], String> {
     if certificate(&data) != Ok(shown) {
-        return Err(refuse(control, "its data connection shows another certificate".to_owned()));
+        return Err(refuse(
+            control,
+            "the data connection presented a different certificate than the control connection"
+                .to_owned(),
+        ));
     }
     Ok([control.clone(), data])
 }
@@ -89,8 +92,8 @@ async fn greet(
     Ok(EstablishedConnection { conns, hello: theirs, shown })
 }
 
-/// Takes a connection that somebody dialed; `None` if it was only to prove a new key, or is the
-/// data connection of another one.
+/// Performs the handshake on an incoming connection. Returns `None` if the connection only proved a
+/// new key, or is the data connection of another handshake.
 pub(super) async fn accept(
     shared: &NetShared,
     plane: Plane,
@@ -117,7 +120,7 @@ pub(super) async fn accept(
             .map(Some)
             .map_err(rejected)
     });
-    accepted.await.unwrap_or_else(|_| Err(by_addr(format!("{from} did not finish its hello"))))
+    accepted.await.unwrap_or_else(|_| Err(by_addr(format!("the handshake with {from} timed out"))))
 }
 
 async fn answer(
@@ -140,5 +143,5 @@ async fn confirmed(send: &mut SendStream, recv: &mut RecvStream) -> Result<(), S
     send.finish().map_err(|error| error.to_string())?;
     let mut ready = [0];
     recv.read_exact(&mut ready).await.map_err(|error| error.to_string())?;
-    if ready == [READY] { Ok(()) } else { Err("it did not confirm the hello".to_owned()) }
+    if ready == [READY] { Ok(()) } else { Err("the peer did not confirm the handshake".to_owned()) }
 }

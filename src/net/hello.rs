@@ -1,5 +1,5 @@
-//! Decides whether the node at the other end is accepted as a peer, from its hello, its certificate
-//! and what is known here. Pure; both sides of a connection decide.
+//! Decides whether to accept a remote node as a peer, based on its hello, its certificate and this
+//! node's membership. Both sides of a connection run this check. It performs no I/O.
 
 use crate::id::{ClusterId, Incarnation, NodeId};
 use crate::net::certificate_metadata::CertName;
@@ -8,57 +8,54 @@ use crate::net::error::removed_text;
 use crate::wire::hello::HelloMessage;
 use crate::wire::members::KeyHash;
 
-/// What is known of a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct KnownPeer {
-    /// Its newest incarnation seen.
+    /// The highest incarnation seen so far.
     pub seen: Incarnation,
-    /// The keys that it may show; empty for any.
+    /// The registered keys. If there are none, any key is accepted.
     pub keys: Vec<KeyHash>,
 }
 
-/// What this node knows of another one.
+/// A remote node's membership, as far as this node knows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum PeerStanding {
-    /// A peer.
     Known(KnownPeer),
-    /// It was a peer.
+    /// A former peer.
     Removed,
     /// Neither a peer nor a former one.
     Unknown,
 }
 
-/// Which end of a connection this node is.
+/// This node's role in a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ConnectionSide {
-    /// It dialed this node.
+    /// This node dialed the given node.
     Dials(NodeId),
-    /// It was dialed.
+    /// This node accepted the connection.
     Accepts,
-    /// It was dialed by a node that only proves a new key.
+    /// This node accepted a connection that only proves a new key.
     Renews,
 }
 
-/// What this node expects of the other end.
+/// What a remote node's hello is validated against.
 pub(super) struct ExpectedPeer<'a> {
-    /// What this node says of itself.
+    /// This node's own hello.
     pub ours: &'a HelloMessage,
-    /// How the node that the other end says it is stands with this one.
+    /// The membership of the node that the remote hello names.
     pub standing: &'a PeerStanding,
-    /// Which end this is.
     pub side: ConnectionSide,
-    /// The other end's certificate, which TLS has verified.
+    /// The remote node's certificate, which TLS has verified.
     pub certificate: ShownStamp,
-    /// The generation of this node's own.
+    /// The generation of this node's own certificate.
     pub generation: u64,
 }
 
-/// Why a node is not a peer. Both sides print it, so it says what each of them claims.
+/// The reason for rejecting a node. Both nodes log it, so the messages name each node explicitly.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum PeerRefusal {
     #[error(
-        "{node} speaks protocol {theirs_min} to {theirs_max}, {us} speaks {ours_min} to {ours_max}: \
-         upgrade the older one"
+        "{node} supports protocol versions {theirs_min} to {theirs_max}, but {us} supports \
+         {ours_min} to {ours_max}; upgrade the older node"
     )]
     Protocol {
         node: NodeId,
@@ -69,34 +66,44 @@ pub(super) enum PeerRefusal {
         ours_max: u16,
     },
     #[error(
-        "{node} belongs to cluster {theirs}, {us} to cluster {ours}: check their addresses and \
-         cluster ids"
+        "{node} belongs to cluster {theirs}, but {us} belongs to cluster {ours}; check their \
+         addresses and cluster ids"
     )]
     Cluster { node: NodeId, theirs: ClusterId, us: NodeId, ours: ClusterId },
-    #[error("{claimed} shows a certificate of {named}: give every node its own certificate")]
+    #[error(
+        "{claimed} presented a certificate issued to {named}; give each node its own certificate"
+    )]
     Certificate { claimed: NodeId, named: CertName },
-    #[error("{dialed} was dialed, and {answered} answered: check the address of {dialed}")]
+    #[error(
+        "expected to connect to {dialed}, but reached {answered}; check the address of {dialed}"
+    )]
     NotDialed { dialed: NodeId, answered: NodeId },
     #[error(
-        "{node} is no member of the cluster that {us} knows: it was removed, or {us} has not heard \
-         of it yet; a new node joins with `faasm node --join`"
+        "{node} is not a cluster member known to {us}: either it was removed, or {us} has not \
+         learned of it yet; add a new node with `faasm node --join`"
     )]
     Unknown { node: NodeId, us: NodeId },
     #[error("{}", removed_text(*node))]
     Removed { node: NodeId },
     #[error(
-        "{node} shows a certificate whose key is not registered for it: it was rotated away, or \
-         made elsewhere; if it is lost, let a new node take its place: `faasm node --join ADDR \
-         --token TOKEN --replace {node}` with an empty data directory"
+        "{node} presented a certificate with an unregistered key, which was either rotated out \
+         or issued elsewhere; if the registered key is lost, replace the node by running `faasm \
+         node --join ADDR --token TOKEN --replace {node}` with an empty data directory"
     )]
     Key { node: NodeId },
-    #[error("{node} must wait for {us} to dial: of two nodes the one with the lower number dials")]
+    #[error(
+        "{node} must wait for {us} to connect, because the node with the lower id initiates the \
+         connection"
+    )]
     Direction { node: NodeId, us: NodeId },
-    #[error("{node} comes in incarnation {theirs}, and {seen} was seen: it is an older process")]
+    #[error(
+        "{node} connected with stale incarnation {theirs}, but {seen} has already been seen; \
+         the connection comes from an older process"
+    )]
     Stale { node: NodeId, theirs: Incarnation, seen: Incarnation },
 }
 
-/// The protocol version to speak, the newest that both know.
+/// Validates a peer's hello. Returns the highest protocol version that both nodes support.
 pub(super) fn decide(
     expected: &ExpectedPeer<'_>,
     theirs: &HelloMessage,
@@ -159,8 +166,8 @@ mod tests {
         HelloMessage::new(CLUSTER, NodeId(node), Incarnation(4))
     }
 
-    /// Node 2 looks at `theirs`; it knows nodes 1 and 3, both last seen in incarnation 4, and that
-    /// node 9 was removed.
+    /// Validates `theirs` on node 2, which knows nodes 1 and 3, both last seen in incarnation 4,
+    /// and knows that node 9 was removed.
     fn at_node_2(
         theirs: &HelloMessage,
         named: u64,
@@ -199,7 +206,7 @@ mod tests {
         decide(&expected, theirs)
     }
 
-    /// Otherwise a node that was down while the others replaced their keys could not come back.
+    /// Otherwise a node that was down while the others rotated their keys could not rejoin.
     #[test]
     fn a_node_that_missed_a_rotation_takes_certificates_that_are_newer_than_its_own() {
         let keys = [KeyHash([8; 32])];
@@ -247,7 +254,10 @@ mod tests {
         let ours = format!("{PROTOCOL_MIN} to {PROTOCOL_MAX}");
         assert_eq!(
             refusal.to_string(),
-            format!("n1 speaks protocol 98 to 99, n2 speaks {ours}: upgrade the older one")
+            format!(
+                "n1 supports protocol versions 98 to 99, but n2 supports {ours}; upgrade the \
+                 older node"
+            )
         );
     }
 

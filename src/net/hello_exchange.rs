@@ -1,4 +1,5 @@
-//! Reads the hello of a new connection's other end, and closes the connection if it is refused.
+//! Reads and validates the peer's hello on a new connection, and closes the connection if the peer
+//! is rejected.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -15,11 +16,10 @@ use crate::net::shared::NetShared;
 use crate::wire::MalformedMessage;
 use crate::wire::hello::{HelloMessage, PREFIX_LEN};
 
-/// How long a handshake may take, TLS and hello together. Longer than a first packet sent again
-/// after a loss, shorter than the silence after which peers are down.
+/// The time limit for the TLS handshake and the hello together. It is long enough to retransmit a
+/// lost first packet, and shorter than the idle timeout after which a peer counts as down.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Reads what the other end says of itself.
 pub(super) async fn read_hello(
     conn: &Connection,
     recv: &mut RecvStream,
@@ -33,7 +33,7 @@ pub(super) async fn read_hello(
     HelloMessage::decode_rest(&rest).map_err(malformed)
 }
 
-/// Decides on the other end's hello; refuses it on the spot. Returns what it has shown.
+/// Validates the peer's hello and returns its certificate. Closes the connection on failure.
 pub(super) fn check(
     shared: &NetShared,
     conn: &Connection,
@@ -51,7 +51,7 @@ pub(super) fn check(
     };
     match decide(&expected, theirs) {
         Ok(version) => {
-            tracing::debug!(peer = %theirs.node, version, "the hello passed");
+            tracing::debug!(peer = %theirs.node, version, "accepted the peer's hello");
             Ok(certificate)
         }
         Err(refusal) => {
@@ -64,7 +64,7 @@ pub(super) fn check(
     }
 }
 
-/// Closes the connection with the reason, and returns it.
+/// Closes the connection with the given reason, and returns the error to report on this node.
 pub(super) fn refuse(conn: &Connection, why: String) -> String {
     refuse_with(conn, CloseCode::Refused, why)
 }
@@ -72,22 +72,22 @@ pub(super) fn refuse(conn: &Connection, why: String) -> String {
 fn refuse_with(conn: &Connection, code: CloseCode, why: String) -> String {
     metrics::refused();
     conn.close(code.into(), why.as_bytes());
-    format!("refused by this node: {}", printable(why.as_bytes()))
+    format!("rejected by this node: {}", printable(why.as_bytes()))
 }
 
-/// What the other end's certificate, which TLS has verified, says.
+/// The metadata of the peer's certificate, which TLS has verified.
 pub(super) fn certificate(conn: &Connection) -> Result<ShownStamp, String> {
     let chain = conn.peer_identity().and_then(|any| any.downcast::<Vec<CertificateDer>>().ok());
     match chain.as_deref().and_then(|chain| chain.first()) {
         Some(der) => ShownStamp::of(der).map_err(|error| error.to_string()),
-        None => Err("it shows no certificate".to_owned()),
+        None => Err("the peer presented no certificate".to_owned()),
     }
 }
 
-/// Why a hello was not finished: the connection's own reason where there is one.
+/// Describes a failed handshake, preferring the connection's close reason to `error`.
 pub(super) fn lost(conn: &Connection, other: impl Display, error: &dyn Display) -> String {
     match conn.close_reason() {
         Some(reason) => describe(other, &reason),
-        None => format!("the hello with {other} failed: {error}"),
+        None => format!("the handshake with {other} failed: {error}"),
     }
 }

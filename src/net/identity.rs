@@ -1,8 +1,8 @@
-//! Who a node is: its certificate, and the certificate authority of its cluster.
+//! Node certificates and the cluster's certificate authority (CA).
 //!
-//! A node's certificate names the node and the cluster, as the DNS name `n3.<cluster id>.faasm`.
-//! Certificates do not expire: a node's trust ends with its cluster's authority, and an expiry date
-//! would stop a cluster that runs well.
+//! A node's certificate identifies the node and its cluster by the DNS name
+//! `n3.<cluster id>.faasm`. Certificates do not expire: a node is trusted for as long as its CA is,
+//! and an expiry date would stop a healthy cluster.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -21,13 +21,13 @@ use crate::net::identity_error::IdentityError;
 use crate::net::pem_files::{self, CA_CERT, CA_KEY, NODE_CERT, NODE_KEY};
 use crate::wire::members::KeyHash;
 
-/// What the authority's common name begins with; the cluster id follows.
+/// The prefix of the CA's common name, which the cluster id follows.
 const CA_NAME: &str = "faasm cluster ";
 
-/// A node's certificate and key, and the authority it trusts.
+/// A node's certificate and private key, and the CAs that it trusts.
 #[derive(Clone)]
 pub struct NodeIdentity {
-    /// The cluster's authority, in PEM.
+    /// The trusted CA certificates, in PEM.
     pub ca_pem: String,
     /// The node's certificate, in PEM.
     pub cert_pem: String,
@@ -36,7 +36,7 @@ pub struct NodeIdentity {
 }
 
 impl fmt::Debug for NodeIdentity {
-    /// Leaves the private key out.
+    /// Omits the private key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Identity").field("cert_pem", &self.cert_pem).finish_non_exhaustive()
     }
@@ -50,8 +50,8 @@ impl NodeIdentity {
         Ok(Self { ca_pem: read(CA_CERT)?, cert_pem: read(NODE_CERT)?, key_pem: read(NODE_KEY)? })
     }
 
-    /// Writes the files that [`NodeIdentity::load`] reads, over older ones; the key for its owner
-    /// only. Makes the folder when missing. A crash leaves all of the old ones or all of these.
+    /// Writes or overwrites the files that [`NodeIdentity::load`] reads, and creates the directory
+    /// if necessary. Only the owner can read the key. The update is atomic with respect to crashes.
     pub fn save(&self, dir: &Path) -> Result<(), IdentityError> {
         pem_files::begin(dir, [&self.key_pem, &self.cert_pem, &self.ca_pem])?;
         pem_files::finish(dir)
@@ -67,15 +67,15 @@ impl NodeIdentity {
         key_hash(&self.der()?)
     }
 
-    /// What a node shows with it.
+    /// The certificate's metadata, as peers see it.
     pub fn shown(&self) -> Result<ShownStamp, IdentityError> {
         ShownStamp::of(&self.der()?)
     }
 
-    /// The addresses that the certificate names.
+    /// The IP addresses among the certificate's subject alternative names.
     pub fn addrs(&self) -> Result<Vec<IpAddr>, IdentityError> {
         let der = self.der()?;
-        let bad = |why: String| IdentityError::Bad { what: "the node's certificate", why };
+        let bad = |why: String| IdentityError::Bad { what: "node certificate", why };
         let (_, cert) =
             x509_parser::parse_x509_certificate(&der).map_err(|e| bad(e.to_string()))?;
         let names = cert.subject_alternative_name().map_err(|e| bad(e.to_string()))?;
@@ -85,12 +85,12 @@ impl NodeIdentity {
 
     fn der(&self) -> Result<CertificateDer<'static>, IdentityError> {
         CertificateDer::from_pem_slice(self.cert_pem.as_bytes()).map_err(|error| {
-            IdentityError::Bad { what: "the node's certificate", why: error.to_string() }
+            IdentityError::Bad { what: "node certificate", why: error.to_string() }
         })
     }
 }
 
-/// The authority that vouches for the nodes of one cluster.
+/// The CA that signs the node certificates of one cluster.
 pub struct CertificateAuthority {
     cluster: ClusterId,
     cert_pem: String,
@@ -99,20 +99,20 @@ pub struct CertificateAuthority {
 }
 
 impl CertificateAuthority {
-    /// Makes an authority for a new cluster.
+    /// Creates a CA with a new key and a self-signed certificate.
     pub fn create(cluster: ClusterId) -> Result<Self, IdentityError> {
         let key = KeyPair::generate()?;
         let cert_pem = authority_params(cluster).self_signed(&key)?.pem();
         Ok(Self { cluster, cert_pem, key, generation: 1 })
     }
 
-    /// What it signs from now on says that the cluster's authority is of this generation.
+    /// Sets the CA generation that is recorded in the certificates issued from now on.
     pub fn of_generation(self, generation: u64) -> Self {
         Self { generation, ..self }
     }
 
-    /// A certificate, in PEM, by which those who trust only this authority trust the one that
-    /// takes its place.
+    /// Cross-signs `successor`, so that nodes that trust only this CA also trust it. Returns the
+    /// certificate in PEM.
     pub fn vouch_for(&self, successor: &Self) -> Result<String, IdentityError> {
         let issuer = Issuer::from_ca_cert_pem(&self.cert_pem, &self.key)?;
         Ok(authority_params(self.cluster).signed_by(&successor.key, &issuer)?.pem())
@@ -124,19 +124,19 @@ impl CertificateAuthority {
         Self::from_pem(pem_files::read(&dir.join(CA_CERT))?, &key_pem)
     }
 
-    /// From the two texts, which must belong together: of several certificates the first one.
+    /// Parses a CA from its certificate and matching key. If `cert_pem` contains several
+    /// certificates, the first is used.
     pub fn from_pem(cert_pem: String, key_pem: &str) -> Result<Self, IdentityError> {
         let key = KeyPair::from_pem(key_pem)?;
         let (cluster, certified) = cluster_of(&cert_pem)?;
         if KeyHash::of(&key.subject_public_key_info()) != certified {
-            let why = "it is not that of the authority's certificate: was the authority replaced?";
-            return Err(IdentityError::Bad { what: "the authority's key", why: why.to_owned() });
+            let why = "it does not match the CA certificate; the CA may have been rotated";
+            return Err(IdentityError::Bad { what: "CA key", why: why.to_owned() });
         }
         Ok(Self { cluster, cert_pem, key, generation: 1 })
     }
 
-    /// Writes the authority's key over the one in `dir`, if there is one: when the authority was
-    /// replaced, that one is of no use any more.
+    /// Overwrites the CA key in `dir`, if there is one, because a rotation makes it obsolete.
     pub fn refresh_key(dir: &Path, key_pem: &str) -> Result<(), IdentityError> {
         let path = dir.join(CA_KEY);
         if !path.exists() || pem_files::read(&path)?.trim() == key_pem.trim() {
@@ -145,8 +145,9 @@ impl CertificateAuthority {
         pem_files::write_secret(&path, key_pem)
     }
 
-    /// Writes the files that [`CertificateAuthority::load`] reads, the key for its owner only.
-    /// Makes the folder when missing; refuses to replace an authority.
+    /// Writes the files that [`CertificateAuthority::load`] reads, and creates the directory if
+    /// necessary. Only the owner can read the key. Fails if the directory already contains a CA
+    /// key.
     pub fn save(&self, dir: &Path) -> Result<(), IdentityError> {
         let key = dir.join(CA_KEY);
         if key.exists() {
@@ -156,30 +157,29 @@ impl CertificateAuthority {
         pem_files::write_secret(&key, &self.key.serialize_pem())
     }
 
-    /// The cluster it vouches for.
     pub fn cluster(&self) -> ClusterId {
         self.cluster
     }
 
-    /// The authority's certificate, in PEM: what a client needs to trust the cluster.
+    /// The CA certificate, in PEM, which a client needs to verify the cluster's nodes.
     pub fn cert_pem(&self) -> &str {
         &self.cert_pem
     }
 
-    /// The authority's private key, in PEM.
+    /// The CA's private key, in PEM.
     pub fn key_pem(&self) -> String {
         self.key.serialize_pem()
     }
 
-    /// Makes a key and a certificate for a node. The addresses are named too, for clients that
-    /// reach the node by them.
+    /// Generates a key and issues a certificate for a node. The certificate also lists `addrs`, for
+    /// clients that connect by IP address.
     pub fn issue(&self, node: NodeId, addrs: &[IpAddr]) -> Result<NodeIdentity, IdentityError> {
         let key = KeyPair::generate()?;
         let cert_pem = self.certify(&key, node, addrs)?;
         Ok(NodeIdentity { ca_pem: self.cert_pem.clone(), cert_pem, key_pem: key.serialize_pem() })
     }
 
-    /// Makes a certificate, in PEM, over a node's public key.
+    /// Issues a certificate, in PEM, for a node's public key.
     pub(super) fn certify(
         &self,
         key: &impl PublicKeyData,
@@ -204,11 +204,11 @@ impl CertificateAuthority {
 fn authority_params(cluster: ClusterId) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = common_name(format!("{CA_NAME}{cluster}"));
-    // No intermediate authorities: a node's certificate cannot make other nodes.
+    // Forbid intermediate CAs, so that a node's certificate cannot sign others.
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
-    // All authorities of a cluster have one name: clients that look for who signed a certificate by
-    // the name alone (OpenSSL does) would take the one before for the new one.
+    // All CAs of a cluster have the same name. Without this extension, clients that look up the
+    // issuer by name alone, such as OpenSSL, would confuse the old CA with the new one.
     params.use_authority_key_identifier_extension = true;
     params
 }
@@ -225,21 +225,21 @@ fn common_name(name: String) -> DistinguishedName {
     names
 }
 
-/// The cluster that an authority's certificate names.
+/// The cluster id in a CA certificate.
 pub fn cluster_named(ca_pem: &str) -> Result<ClusterId, IdentityError> {
     cluster_of(ca_pem).map(|(cluster, _)| cluster)
 }
 
-/// The cluster that an authority's certificate names, and the hash of the key in it.
+/// The cluster id in a CA certificate, and the hash of its public key.
 fn cluster_of(ca_pem: &str) -> Result<(ClusterId, KeyHash), IdentityError> {
-    let bad = |why: String| IdentityError::Bad { what: "the authority's certificate", why };
+    let bad = |why: String| IdentityError::Bad { what: "CA certificate", why };
     let der = CertificateDer::from_pem_slice(ca_pem.as_bytes()).map_err(|e| bad(e.to_string()))?;
     let (_, cert) = x509_parser::parse_x509_certificate(&der).map_err(|e| bad(e.to_string()))?;
     let name = cert.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
-    let cluster = name
-        .and_then(|name| name.strip_prefix(CA_NAME))
-        .and_then(|id| id.parse().ok())
-        .ok_or_else(|| bad(format!("its name should be `{CA_NAME}<cluster id>`")))?;
+    let cluster =
+        name.and_then(|name| name.strip_prefix(CA_NAME))
+            .and_then(|id| id.parse().ok())
+            .ok_or_else(|| bad(format!("expected the common name `{CA_NAME}<cluster id>`")))?;
     Ok((cluster, KeyHash::of(cert.public_key().raw)))
 }
 
@@ -292,11 +292,11 @@ mod tests {
         CertificateAuthority::refresh_key(dir.path(), &new.key_pem()).unwrap();
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
         old.save(dir.path()).unwrap();
-        // While one takes the place of the other, both certificates are there, the new one first.
+        // During a rotation the file holds both certificates, the new one first.
         let both = format!("{}{}", new.cert_pem(), old.cert_pem());
         std::fs::write(dir.path().join(CA_CERT), both).unwrap();
         let error = CertificateAuthority::load(dir.path()).err().unwrap().to_string();
-        assert!(error.contains("was the authority replaced"), "{error}");
+        assert!(error.contains("the CA may have been rotated"), "{error}");
         CertificateAuthority::refresh_key(dir.path(), &new.key_pem()).unwrap();
         let loaded = CertificateAuthority::load(dir.path()).unwrap();
         assert_eq!(loaded.key_pem(), new.key_pem());

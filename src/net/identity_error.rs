@@ -1,28 +1,16 @@
-//! Why a certificate is refused.
+//! Certificate errors.
 
-/// Why a certificate could not be made, read or written.
+/// An error creating, reading or writing a certificate or key.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// A key or certificate could not be made.
-    #[error("the certificate could not be made: {0}")]
+    #[error("failed to create the key or certificate: {0}")]
     Make(#[from] rcgen::Error),
-    /// A file could not be read or written.
-    #[error("{path}: {source}")]
-    File {
-        /// The file.
-        path: String,
-        /// What the system said.
-        source: std::io::Error,
-    },
-    /// An authority is there already; replacing it would lock out every node it vouched for.
-    #[error("{0} exists already: use that authority, or another folder")]
+    #[error("failed to access {path}: {source}")]
+    File { path: String, source: std::io::Error },
+    /// The directory already holds a CA. Overwriting it would lock out every node that it signed.
+    #[error("{0} already exists; use that CA, or choose another directory")]
     Exists(String),
-    /// The text is not a certificate or key of this project.
-    #[error("{what} is of no use: {why}; make a new one with `faasm cert`")]
-    Bad {
-        /// Which text.
-        what: &'static str,
-        /// What is wrong with it.
-        why: String,
-    },
+    /// A certificate or key is malformed, or was not created by faasm.
+    #[error("invalid {what}: {why}; create a new one with `faasm cert`")]
+    Bad { what: &'static str, why: String },
 }

@@ -1,5 +1,5 @@
-//! The two live connections to a peer, which begin and end together: what is queued on them and who
-//! waits for an answer. Methods are called from any thread and never wait.
+//! A link is the pair of connections to a peer, which open and close together, with their send
+//! queues and pending requests. Its methods may be called from any thread and never block.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -26,60 +26,57 @@ use crate::net::plane::Plane;
 use crate::net::{Peer, Replier, RequestError, SendError, ServiceId};
 use crate::wire::{WireEncode, encode_into};
 
-/// Bytes beyond a queue's limit that answers may use to say at least that they failed. Each takes
-/// less than 600.
+/// The bytes by which failure frames may exceed a queue's limit, so that a requester at least
+/// learns that its request failed. Each such frame takes less than 600 bytes.
 const FAILURE_RESERVE: usize = 1 << 20;
-/// An encoding buffer that grew beyond this for a rare large head is freed.
+/// An encoding buffer that grew beyond this size is freed instead of reused.
 const KEEP_SCRATCH: usize = 64 << 10;
-/// Longest frame that its sender sends by itself, in some microseconds.
+/// The largest frame that a sender transmits on its own thread, which takes a few microseconds.
 const SHORT_FRAME: usize = 16 << 10;
-/// Frames that follow each other within this time are a burst: they are left to the hub, which
-/// sends many in one packet.
+/// Frames queued within this interval form a burst. They are left to the executor, which batches
+/// them into fewer packets.
 const BURST: Duration = Duration::from_micros(8);
-/// So are all frames while more requests than these are under way.
+/// All frames are left to the executor while more than this many requests are in flight.
 const FEW_REQUESTS: usize = 2;
 
-/// What belongs to one service of a connection.
+/// The state of one service on a link.
 pub(super) struct ServiceLane {
-    /// What waits to be written.
     pub outbox: StreamOutbox<SendStream>,
-    /// Our requests.
+    /// This node's requests that await a reply.
     pub pending: PendingRequests,
-    /// Whether the peer's stream for the service is being read: it may have one.
+    /// Whether the peer has opened its stream for this service. It may open only one.
     pub reading: AtomicBool,
-    /// Requests of the peer that were not answered yet.
+    /// The number of the peer's requests that await a reply.
     answering: AtomicUsize,
 }
 
-/// The connections to a peer.
+/// The control and data connections to a peer.
 pub(super) struct PeerLink {
-    /// Who is at the other end.
     pub peer: Peer,
-    /// The protocol version that both speak.
+    /// The negotiated protocol version.
     pub protocol: u16,
-    /// By [`Plane`].
+    /// Indexed by [`Plane`].
     conns: [Connection; 2],
-    /// Its counters.
     pub metrics: LinkMetrics,
     lanes: [ServiceLane; ServiceId::ALL.len()],
-    /// What the peer has shown last.
+    /// The certificate that the peer presented most recently.
     shown: Mutex<ShownStamp>,
-    /// The component's runtime.
+    /// The control runtime.
     runtime: runtime::Id,
     hub: Arc<DataHub>,
-    /// When the last frame of the data plane was queued.
+    /// When the last data-plane frame was queued.
     last_frame: Mutex<Instant>,
-    /// Why this side closed it, if it did.
+    /// The reason, if this node closed the link.
     fault: OnceLock<String>,
-    /// Otherwise, why the first of the two ended.
+    /// Otherwise, the error that closed the first of the two connections.
     cause: OnceLock<ConnectionError>,
-    /// Services that have sent their last message.
+    /// The number of services whose queues have been closed and flushed.
     drained: AtomicUsize,
 }
 
 impl PeerLink {
-    /// A connection that passed the hello. At most `queue_bytes`
-    /// wait in each of its queues.
+    /// Creates a link from connections that completed the handshake. Each service's queue holds at
+    /// most `queue_bytes`.
     pub(super) fn new(
         (peer, protocol): (Peer, u16),
         conns: [Connection; 2],
@@ -109,27 +106,24 @@ impl PeerLink {
         }
     }
 
-    /// What the peer has shown last.
     pub(super) fn shown(&self) -> ShownStamp {
         *self.shown.lock()
     }
 
-    /// The peer has shown another certificate.
+    /// Records the certificate of a key that the peer has renewed.
     pub(super) fn set_shown(&self, shown: ShownStamp) {
         *self.shown.lock() = shown;
     }
 
-    /// The connection of a plane.
     pub(super) fn conn(&self, plane: Plane) -> &Connection {
         &self.conns[plane as usize]
     }
 
-    /// The smoothed round trip time of the control connection.
+    /// The smoothed round-trip time of the control connection.
     pub(super) fn rtt(&self) -> Duration {
         self.conn(Plane::Control).rtt()
     }
 
-    /// What belongs to a service.
     pub(super) fn lane(&self, service: ServiceId) -> &ServiceLane {
         &self.lanes[service.index()]
     }
@@ -144,7 +138,7 @@ impl PeerLink {
         self.push(service, (FrameKind::Message, 0), head, body)
     }
 
-    /// Queues a request; its answer comes out of the ticket.
+    /// Queues a request. The returned ticket yields the reply.
     pub(super) fn request<T: WireEncode>(
         self: &Arc<Self>,
         service: ServiceId,
@@ -161,34 +155,37 @@ impl PeerLink {
         Ok(ticket)
     }
 
-    /// Takes a request of the peer, unless too many of its requests wait for an answer.
+    /// Admits a request from the peer. If too many of its requests are pending, fails the request
+    /// and returns `None`.
     pub(super) fn replier(self: &Arc<Self>, service: ServiceId, id: u64) -> Option<Replier> {
         let before = self.lane(service).answering.fetch_add(1, Ordering::Relaxed);
         let replier = Replier { link: Arc::clone(self), service, id, answered: false };
         if before < MAX_PENDING {
             return Some(replier);
         }
-        replier.fail("too many of its requests wait for an answer");
+        replier.fail("too many pending requests");
         None
     }
 
-    /// Queues the answer to a request of the peer.
+    /// Queues the reply to a request from the peer.
     pub(super) fn reply<T: WireEncode>(&self, service: ServiceId, id: u64, head: &T, body: Bytes) {
         self.answered(service);
         match self.push(service, (FrameKind::Reply, id), head, body) {
             Ok(()) | Err(SendError::Down(..)) => {}
-            Err(error) => self.push_failure(service, id, &format!("the answer was lost: {error}")),
+            Err(error) => {
+                self.push_failure(service, id, &format!("failed to send the reply: {error}"))
+            }
         }
     }
 
-    /// Tells the peer that there is no answer to its request.
+    /// Notifies the peer that its request failed.
     pub(super) fn fail_request(&self, service: ServiceId, id: u64, why: &str) {
         self.answered(service);
         self.push_failure(service, id, why);
     }
 
-    /// A peer that does not even take this is disconnected, which tells it that its requests
-    /// failed.
+    /// Queues a failure frame. If even the reserve is exhausted, closes the link, which fails all
+    /// of the peer's requests.
     fn push_failure(&self, service: ServiceId, id: u64, why: &str) {
         let mut end = why.len().min(MAX_FAILURE);
         while !why.is_char_boundary(end) {
@@ -198,13 +195,14 @@ impl PeerLink {
         let Ok(header) = frame::header(FrameKind::Failure, id, text.len(), 0) else { return };
         let frame = OutgoingFrame { header: &header, head: text, body: Bytes::new() };
         if self.queue(service, frame, FAILURE_RESERVE) == Err(OutboxError::Full) {
-            let why = "it does not read the answers to its requests".to_owned();
+            let why = "the peer is not reading the replies to its requests".to_owned();
             self.close(&ProtocolFault { code: CloseCode::Malformed, why });
         }
     }
 
     fn answered(&self, service: ServiceId) {
-        self.lane(service).answering.fetch_sub(1, Ordering::Relaxed);
+        let previous = self.lane(service).answering.fetch_sub(1, Ordering::Relaxed);
+        debug_assert!(previous > 0, "completed more requests than were admitted");
     }
 
     fn push<T: WireEncode>(
@@ -228,7 +226,7 @@ impl PeerLink {
         })
     }
 
-    /// Appends a frame, and writes it at once where that needs no other task.
+    /// Queues a frame, and writes it on this thread if the fast path applies.
     fn queue(
         &self,
         service: ServiceId,
@@ -236,8 +234,8 @@ impl PeerLink {
         reserve: usize,
     ) -> Result<(), OutboxError> {
         if service.plane() == Plane::Control {
-            // The transport's lock can be held for some microseconds, which Raft's thread does not
-            // wait for.
+            // Write directly only on the control runtime. The transport's lock can be held for
+            // several microseconds, and the Raft thread must not wait for it.
             let here = Handle::try_current().is_ok_and(|handle| handle.id() == self.runtime);
             return self.append(service, frame, reserve, here);
         }
@@ -248,6 +246,7 @@ impl PeerLink {
         appended
     }
 
+    /// Takes the fast path for a small, isolated frame on a lightly loaded link.
     fn send_turn(&self, service: ServiceId, frame: &OutgoingFrame<'_>) -> Option<SendTurn<'_>> {
         let is_short = frame.head.len() + frame.body.len() <= SHORT_FRAME;
         let is_alone = self.last_frame.lock().elapsed() >= BURST;
@@ -278,26 +277,27 @@ impl PeerLink {
         SendError::Down(self.peer.node, why)
     }
 
-    /// Why the connection ended, if it did.
+    /// The reason why the link closed, or `None` if it is open.
     pub(super) fn ended(&self) -> Option<String> {
         self.fault.get().cloned().or_else(|| Some(describe(self.peer.node, self.cause()?)))
     }
 
-    /// How the transport or the peer ended it, if one of them did.
+    /// The error, if the transport or the peer closed the link.
     pub(super) fn cause(&self) -> Option<&ConnectionError> {
         self.cause.get()
     }
 
-    /// One connection has ended: the other one follows.
+    /// Handles the loss of one connection by closing the other.
     pub(super) fn lost(&self, plane: Plane, cause: ConnectionError) {
-        let why = format!("its {} connection ended: {cause}", plane.name());
+        let why = format!("the {} connection closed: {cause}", plane.name());
         if !self.was_closed_here() && self.cause.set(cause).is_ok() {
             self.conn(plane.other()).close(CloseCode::Internal.into(), why.as_bytes());
         }
         self.drain();
     }
 
-    /// The peer has all that was queued for a service. After the last one the connections close.
+    /// Records that the peer has received everything queued for one service. Closes the link after
+    /// the last service.
     pub(super) fn lane_drained(&self) {
         let drained = self.drained.fetch_add(1, Ordering::AcqRel) + 1;
         if drained == self.lanes.len() && self.cause().is_none() {
@@ -306,28 +306,27 @@ impl PeerLink {
         }
     }
 
-    /// Whether this side closed it.
     pub(super) fn was_closed_here(&self) -> bool {
         self.fault.get().is_some()
     }
 
-    /// Closes the connection at once; both ends learn why.
+    /// Closes both connections immediately, and sends the reason to the peer.
     pub(super) fn close(&self, fault: &ProtocolFault) {
-        // The first fault is the cause; later ones follow from it.
+        // Keep the first fault; later ones are its consequences.
         let _ = self.fault.set(format!("closed by this node: {}", fault.why));
         for conn in &self.conns {
             conn.close(fault.code.into(), fault.why.as_bytes());
         }
     }
 
-    /// Takes no more messages, and closes the connection once the peer has received what is queued.
+    /// Stops accepting messages. The link closes once the peer has received those already queued.
     pub(super) fn drain(&self) {
         for lane in &self.lanes {
             lane.outbox.close();
         }
     }
 
-    /// Called after the end: fails what waits and takes no more.
+    /// Fails all pending requests and rejects further messages. Called after the link has closed.
     pub(super) fn bury(&self) {
         self.drain();
         let lost = RequestError::Lost(self.peer.node);
@@ -337,7 +336,6 @@ impl PeerLink {
         self.report();
     }
 
-    /// Brings the gauges up to date.
     pub(super) fn report(&self) {
         for (lane, metrics) in self.lanes.iter().zip(&self.metrics.lanes) {
             metrics.queue_bytes.set(lane.outbox.bytes() as f64);
@@ -347,7 +345,7 @@ impl PeerLink {
     }
 }
 
-/// A request under way. Dropped before its answer came, it is given up.
+/// A request in flight. Dropping the ticket abandons the request.
 pub(super) struct RequestTicket {
     link: Arc<PeerLink>,
     service: ServiceId,
@@ -356,7 +354,6 @@ pub(super) struct RequestTicket {
 }
 
 impl RequestTicket {
-    /// Waits for the answer.
     pub(super) async fn answer(mut self) -> RequestOutcome {
         let lost = RequestError::Lost(self.link.peer.node);
         (&mut self.answer).await.unwrap_or(Err(lost))
@@ -365,15 +362,15 @@ impl RequestTicket {
 
 impl Drop for RequestTicket {
     fn drop(&mut self) {
-        // An answer that came has left the table already.
+        // A completed request has already been removed from the table.
         if !self.answer.is_terminated() {
             self.link.lane(self.service).pending.forget(self.id);
         }
     }
 }
 
-/// Writes what the stream takes without waiting. Returns the rest, and the number of bytes written.
-/// The writer handles errors.
+/// Writes as much as the stream accepts without blocking. Returns the remainder and the number of
+/// bytes written. Errors are left to the writer task.
 fn write_once(mut lent: LentStream<SendStream>) -> (LentStream<SendStream>, usize) {
     let mut cx = Context::from_waker(Waker::noop());
     let poll = pin!(lent.stream.write_chunks(&mut lent.batch)).poll(&mut cx);
@@ -386,7 +383,7 @@ thread_local! {
     static SCRATCH: Cell<AlignedVec> = Cell::default();
 }
 
-/// Encodes `head` into a buffer of this thread and lends it out.
+/// Encodes `head` into a thread-local buffer and passes the bytes to `f`.
 pub(super) fn with_archive<T: WireEncode, R>(head: &T, use_it: impl FnOnce(&[u8]) -> R) -> R {
     let mut scratch = SCRATCH.take();
     scratch.clear();

@@ -1,11 +1,10 @@
-//! Limits how often refused connections are logged, so that outsiders cannot fill the log. Pure.
+//! Rate-limits the logging of rejected connections, so that outsiders cannot flood the log.
 
 use std::time::{Duration, Instant};
 
-/// Refusals are logged at most this often; the rest are counted.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Lets one through per [`PAUSE`].
+/// Allows one log line per [`LOG_INTERVAL`], and counts the suppressed ones.
 #[derive(Debug, Default)]
 pub(super) struct LogThrottle {
     next: Option<Instant>,
@@ -13,7 +12,7 @@ pub(super) struct LogThrottle {
 }
 
 impl LogThrottle {
-    /// Whether to log now; then also how many were withheld since the last one.
+    /// If a line may be logged now, returns the number suppressed since the previous one.
     pub(super) fn pass(&mut self, now: Instant) -> Option<u64> {
         if self.next.is_some_and(|next| now < next) {
             self.withheld += 1;

@@ -1,4 +1,4 @@
-//! The names of what this component counts, and the counters of one connection.
+//! Network metrics.
 
 use metrics::{Counter, Gauge, counter, describe_counter, describe_gauge, gauge};
 
@@ -7,40 +7,41 @@ use crate::net::ServiceId;
 
 /// Bytes of frames handed to the transport, by peer.
 pub const BYTES_SENT: &str = "faasm_net_bytes_sent_total";
-/// Bytes of frames that arrived, by peer.
+/// Bytes of frames received, by peer.
 pub const BYTES_RECEIVED: &str = "faasm_net_bytes_received_total";
-/// Frames that arrived, by peer.
+/// Frames received, by peer.
 pub const FRAMES_RECEIVED: &str = "faasm_net_frames_received_total";
-/// Messages not taken because the queue was full, by peer and service.
+/// Messages rejected because the send queue was full, by peer and service.
 pub const QUEUE_FULL: &str = "faasm_net_queue_full_total";
-/// Bytes that wait to be sent, by peer and service.
+/// Bytes in the send queue, by peer and service.
 pub const QUEUE_BYTES: &str = "faasm_net_queue_bytes";
-/// Requests that wait for an answer, by peer and service.
+/// Requests awaiting a reply, by peer and service.
 pub const PENDING: &str = "faasm_net_pending_requests";
-/// 1 while there is a connection, by peer.
+/// 1 while the peer is connected, by peer.
 pub const PEER_UP: &str = "faasm_net_peer_up";
-/// Smoothed round trip time in seconds, by peer.
+/// Smoothed round-trip time in seconds, by peer.
 pub const RTT: &str = "faasm_net_rtt_seconds";
-/// Connections made, by peer.
+/// Connections established, by peer.
 pub const CONNECTS: &str = "faasm_net_connects_total";
-/// Connections refused by this node.
+/// Connections rejected by this node.
 pub const REFUSED: &str = "faasm_net_refused_total";
 
-/// Describes the metrics to the recorder. Call it once that is installed.
+/// Registers the metric descriptions. Call it after the recorder is installed.
 pub fn describe() {
     describe_counter!(BYTES_SENT, "Bytes of frames sent to a peer");
     describe_counter!(BYTES_RECEIVED, "Bytes of frames received from a peer");
     describe_counter!(FRAMES_RECEIVED, "Frames received from a peer");
-    describe_counter!(QUEUE_FULL, "Messages refused because the queue to a peer was full");
-    describe_gauge!(QUEUE_BYTES, "Bytes that wait to be sent to a peer");
-    describe_gauge!(PENDING, "Requests that wait for a peer's answer");
-    describe_gauge!(PEER_UP, "1 while there is a connection to a peer");
-    describe_gauge!(RTT, "Smoothed round trip time to a peer, in seconds");
-    describe_counter!(CONNECTS, "Connections made to a peer");
-    describe_counter!(REFUSED, "Connections refused");
+    describe_counter!(QUEUE_FULL, "Messages rejected because the send queue for a peer was full");
+    describe_gauge!(QUEUE_BYTES, "Bytes queued for sending to a peer");
+    describe_gauge!(PENDING, "Requests awaiting a reply from a peer");
+    describe_gauge!(PEER_UP, "Whether a peer is connected (1) or not (0)");
+    describe_gauge!(RTT, "Smoothed round-trip time to a peer, in seconds");
+    describe_counter!(CONNECTS, "Connections established with a peer");
+    describe_counter!(REFUSED, "Connections rejected by this node");
 }
 
-/// Counters of one connection, looked up once: a lookup costs more than a frame.
+/// The metric handles of one link. They are cached because a lookup costs more than sending a
+/// frame.
 pub(super) struct LinkMetrics {
     pub bytes_sent: Counter,
     pub bytes_received: Counter,
@@ -49,7 +50,7 @@ pub(super) struct LinkMetrics {
     pub lanes: Vec<LaneMetrics>,
 }
 
-/// Counters of one service of a connection.
+/// The metric handles of one service on a link.
 pub(super) struct LaneMetrics {
     pub queue_full: Counter,
     pub queue_bytes: Gauge,
@@ -74,7 +75,7 @@ impl LinkMetrics {
     }
 }
 
-/// Says whether there is a connection to a peer, and counts each new one.
+/// Records whether a peer is connected, and counts each new connection.
 pub(super) fn peer_is_up(node: NodeId, up: bool) {
     gauge!(PEER_UP, "peer" => node.to_string()).set(if up { 1.0 } else { 0.0 });
     if up {
@@ -82,7 +83,6 @@ pub(super) fn peer_is_up(node: NodeId, up: bool) {
     }
 }
 
-/// Counts a connection that this node refused.
 pub(super) fn refused() {
     counter!(REFUSED).increment(1);
 }

@@ -1,14 +1,14 @@
-//! Connections between nodes: QUIC with mutual TLS. Each pair of nodes has a control and a data
-//! connection (`plane.rs`) on one UDP port (`port/`). The first runs on the control runtime, the
-//! second in the hub (`hub/`).
+//! Connections between nodes: QUIC with mutual TLS. Each pair of nodes has a control connection and
+//! a data connection (`plane.rs`) on one UDP port (`port/`). The former runs on the control
+//! runtime, the latter on the data-plane executor (`executor/`).
 //!
-//! Other components see [`Net`] and implement [`Inbound`]; they know nothing of connections.
+//! Other components use [`Net`] and implement [`Inbound`]; they never see a connection.
 //!
-//! The path of a message: [`Net::send`], on any thread, encodes it and appends it to the queue of
-//! its peer and service; a task per queue writes all that waits to the service's stream; at the
-//! other end a task per stream cuts what arrives into frames and calls [`Inbound`]. No actor is
-//! involved: the actor of a peer only opens and closes connections. The supervision tree is in
-//! `supervisor.rs`.
+//! [`Net::send`] encodes a message on the caller's thread and appends it to the queue for its peer
+//! and service. One task per queue writes the queued frames to the service's stream, unless the
+//! sender can write them itself (`outbox.rs`). On the receiving node, one task per stream decodes
+//! the frames and calls [`Inbound`]. No actor is on this path: a peer's actor only opens and closes
+//! connections. The supervision tree is in `supervisor.rs`.
 
 mod actor;
 mod admission;
@@ -78,10 +78,10 @@ use plane::Plane;
 use setup::RunningNet;
 use shared::NetShared;
 
-/// Longest datagram, in bytes: what the smallest packet carries.
+/// The maximum size of a datagram in bytes, which fits in the smallest QUIC packet.
 pub const MAX_DATAGRAM: usize = 1_150;
 
-/// What a message is for. Each service of a peer has one ordered stream.
+/// The component that a message is addressed to. Each service has one ordered stream per peer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[repr(u8)]
 pub enum ServiceId {
@@ -89,22 +89,21 @@ pub enum ServiceId {
     Consensus = 1,
     /// Calls and their records.
     Calls = 2,
-    /// Blobs.
+    /// Blob transfers.
     Blobs = 3,
     /// Load reports (datagrams).
     Load = 4,
-    /// Questions to the owners of state.
+    /// Requests to the primaries of state shards.
     State = 5,
-    /// The copies of shards among each other.
+    /// Replication between the replicas of a shard.
     Shards = 6,
     /// Messages between the ranks of MPI jobs.
     Mpi = 7,
-    /// Questions for people who watch: spans and usage.
+    /// Monitoring queries: spans and usage.
     Monitor = 8,
 }
 
 impl ServiceId {
-    /// Every service.
     pub const ALL: [ServiceId; 8] = [
         ServiceId::Consensus,
         ServiceId::Calls,
@@ -116,7 +115,7 @@ impl ServiceId {
         ServiceId::Monitor,
     ];
 
-    /// The name in metrics.
+    /// The value of the `service` metric label.
     pub fn name(self) -> &'static str {
         match self {
             Self::Consensus => "consensus",
@@ -130,13 +129,13 @@ impl ServiceId {
         }
     }
 
-    /// The place in [`ServiceId::ALL`].
+    /// The index in [`ServiceId::ALL`].
     fn index(self) -> usize {
         self as usize - 1
     }
 
-    /// The connection of its ordered stream. Datagrams all take the control connection, bulk
-    /// streams the data connection.
+    /// The connection that carries the service's ordered stream. Datagrams always use the control
+    /// connection, and bulk streams the data connection.
     fn plane(self) -> Plane {
         match self {
             Self::Consensus | Self::Load => Plane::Control,
@@ -144,8 +143,8 @@ impl ServiceId {
         }
     }
 
-    /// Which stream is sent first when the network is the bottleneck: heartbeats before all else,
-    /// bulk streams (0) last.
+    /// The send priority of the service's stream when the network is the bottleneck. Heartbeats
+    /// have the highest priority, and bulk streams (0) the lowest.
     fn priority(self) -> i32 {
         match self {
             Self::Consensus => 3,
@@ -155,16 +154,18 @@ impl ServiceId {
     }
 }
 
-/// A component that takes what peers send. Methods are called in the order of arrival per peer and
-/// service, on any thread but within the control runtime, and must not block: they pass the work on
-/// or spawn a task. An `Err` ends the connection: the peer sent what no honest peer sends. A service
-/// has methods for what it expects; everything else is such an error.
+/// The receiving side of a service.
+///
+/// Methods are called in arrival order per peer and service. They run on any thread, in the context
+/// of the control runtime, and must not block: they hand the work off or spawn a task. An `Err` is
+/// a protocol violation by the peer and closes the connection. The default methods return such an
+/// error, so a service implements only those for the traffic that it expects.
 pub trait Inbound: Send + Sync + 'static {
-    /// A one-way message.
+    /// Handles a one-way message.
     fn message(&self, _: Peer, _head: &[u8], _body: Bytes) -> Result<(), MalformedMessage> {
         Err(unexpected("message"))
     }
-    /// A request; answer through `reply`, at once or later. Dropping it answers with an error.
+    /// Handles a request. `reply` may be used now or later; dropping it fails the request.
     fn request(
         &self,
         _: Peer,
@@ -174,21 +175,21 @@ pub trait Inbound: Send + Sync + 'static {
     ) -> Result<(), MalformedMessage> {
         Err(unexpected("request"))
     }
-    /// A bulk stream that the peer opened.
+    /// Handles a bulk stream that the peer opened.
     fn bulk(&self, _: Peer, _head: &[u8], _stream: BulkStream) -> Result<(), MalformedMessage> {
         Err(unexpected("bulk stream"))
     }
-    /// A datagram.
+    /// Handles a datagram.
     fn datagram(&self, _: Peer, _bytes: &[u8]) -> Result<(), MalformedMessage> {
         Err(unexpected("datagram"))
     }
 }
 
 fn unexpected(what: &'static str) -> MalformedMessage {
-    MalformedMessage { what, why: "the service takes none".to_owned() }
+    MalformedMessage { what, why: "not supported by this service".to_owned() }
 }
 
-/// Answers one request.
+/// Sends the reply to one request.
 pub struct Replier {
     link: Arc<PeerLink>,
     service: ServiceId,
@@ -197,15 +198,15 @@ pub struct Replier {
 }
 
 impl Replier {
-    /// Sends the answer. Never waits; the answer is lost if the connection is. One that is too
-    /// long, or that finds the queue full, reaches the requester as [`RequestError::Bad`].
+    /// Sends the reply without blocking. It is lost if the connection is lost. If it is too large
+    /// or the queue is full, the requester receives [`RequestError::Failed`] instead.
     pub fn send<T: WireEncode>(mut self, head: &T, body: Bytes) {
         self.answered = true;
         self.link.reply(self.service, self.id, head, body);
     }
 
-    /// Says that there is no answer, and why: [`RequestError::Bad`] for the requester. The text
-    /// is cut at 512 bytes.
+    /// Fails the request: the requester receives [`RequestError::Failed`] with the reason,
+    /// truncated to 512 bytes.
     pub fn fail(mut self, why: &str) {
         self.answered = true;
         self.link.fail_request(self.service, self.id, why);
@@ -215,7 +216,11 @@ impl Replier {
 impl Drop for Replier {
     fn drop(&mut self) {
         if !self.answered {
-            self.link.fail_request(self.service, self.id, "it dropped the request");
+            self.link.fail_request(
+                self.service,
+                self.id,
+                "the request was dropped without a reply",
+            );
         }
     }
 }
@@ -223,25 +228,23 @@ impl Drop for Replier {
 /// The sending half of a [`BulkStream`].
 pub type BulkSender = quinn::SendStream;
 
-/// A bulk stream: bytes both ways beside the ordered streams, with flow control.
+/// A bidirectional, flow-controlled byte stream, independent of the services' ordered streams.
 pub struct BulkStream {
-    /// To the peer.
     pub send: BulkSender,
-    /// From the peer.
     pub recv: quinn::RecvStream,
 }
 
-/// An answer: its archive and its bulk bytes.
+/// The reply to a request.
 #[derive(Debug, Clone)]
 pub struct Reply<B = Bytes> {
-    /// The archive; read it with [`crate::wire::decode`].
+    /// The encoded message; read it with [`crate::wire::decode`].
     pub head: Bytes,
-    /// Bytes beside it.
+    /// The raw payload that accompanies the message.
     pub body: B,
 }
 
-/// This node's connections. Cheap to clone. When the last clone is dropped, all connections
-/// close; [`Net::close`] does so in good order.
+/// The handle to this node's connections. Cheap to clone. Dropping the last clone closes all
+/// connections immediately; [`Net::close`] closes them gracefully.
 #[derive(Clone)]
 pub struct Net {
     shared: Arc<NetShared>,
@@ -249,26 +252,25 @@ pub struct Net {
 }
 
 impl Net {
-    /// Binds the socket. Neither dials nor accepts before [`Net::open`]. The control runtime is the
-    /// tokio runtime on which this is called, which must have its I/O and timers enabled.
+    /// Binds the socket. No connection is dialed or accepted before [`Net::open`]. The calling
+    /// tokio runtime becomes the control runtime, and must have I/O and timers enabled.
     pub fn start(setup: NetSetup) -> Result<Self, NetError> {
         let shared = Arc::new(setup.prepare()?);
         let running = Arc::new(RunningNet::new(&shared));
         Ok(Self { shared, running })
     }
 
-    /// Makes `inbound` the receiver of a service. To be called for every service before
-    /// [`Net::open`]: until then no connection is made or taken.
+    /// Registers the receiver of a service. All services must be registered before [`Net::open`].
     pub fn register(&self, service: ServiceId, inbound: Arc<dyn Inbound>) {
         self.shared.inbounds.lock()[service.index()] = Some(inbound);
     }
 
-    /// Starts to dial and to accept. A second call does nothing.
+    /// Starts dialing peers and accepting connections. Idempotent.
     pub fn open(&self) {
         self.running.open();
     }
 
-    /// For threads that wait for a message of the data plane.
+    /// A handle with which a thread that waits for a data-plane message can busy-poll the socket.
     pub fn packet_receiver(&self) -> PacketReceiver {
         self.shared.hub.receiver()
     }
@@ -279,14 +281,14 @@ impl Net {
         &self.shared.runtime
     }
 
-    /// Runs a task in the hub of the data plane: for one that moves the bytes of a bulk
-    /// stream. No packet is handled while it is polled.
+    /// Spawns a task on the data-plane executor, typically to transfer a bulk stream. No packets
+    /// are processed while the task is being polled.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.shared.hub.run(task);
     }
 
-    /// Changes the address of a peer: for a cluster whose ports the system picks. The peer is
-    /// dialed there at once, unless there is a connection to it.
+    /// Changes a peer's address, for clusters whose ports the operating system assigns. The new
+    /// address is dialed immediately unless the peer is connected.
     pub fn set_peer_addr(&self, node: NodeId, addr: SocketAddr) {
         if let Some(slot) = self.shared.slot(node)
             && slot.move_to(addr)
@@ -295,51 +297,52 @@ impl Net {
         }
     }
 
-    /// Replaces the set of peers; this node's own entry is ignored. New peers are dialed, or may
-    /// dial, at once. A peer that is missing from the set is disconnected at once, its requests
-    /// fail, and it is refused from then on. The same happens to a connection whose key is not
-    /// registered any more.
+    /// Replaces the set of peers; this node's own entry is ignored. New peers can connect
+    /// immediately. A peer that is missing from the set is disconnected, its requests fail, and its
+    /// later connections are rejected. The same applies to a connection whose key is no longer
+    /// registered.
     pub fn set_peers(&self, peers: Vec<PeerSpec>) {
         if self.shared.set_peers(peers) {
             self.running.peers_changed();
         }
     }
 
-    /// Replaces this node's certificate and the authorities that it trusts, for all connections
-    /// that begin from now on. Those that there are stay; see [`Net::renew`].
+    /// Replaces this node's certificate and trusted CAs for new connections. Existing connections
+    /// stay open; see [`Net::renew`].
     pub fn set_identity(&self, identity: NodeIdentity) -> Result<(), NetError> {
         let name = CertName { node: self.shared.me(), cluster: self.shared.cluster() };
         setup::check_name(&identity, name)?;
         Ok(self.shared.tls_identity.replace(identity, &self.shared.endpoints)?)
     }
 
-    /// Its certificate and the authorities that it trusts, as they change.
+    /// Watches this node's certificate and trusted CAs.
     pub fn identity(&self) -> watch::Receiver<Arc<NodeIdentity>> {
         self.shared.tls_identity.identity()
     }
 
-    /// Proves the key of the current identity on all live connections, so that the old key can be
-    /// revoked without closing them. Tries again until the deadline. Returns the peers that have
-    /// not accepted the key, and why.
+    /// Proves possession of the current key on all open connections, so that the old key can be
+    /// revoked without closing them. Retries until the deadline. Returns the peers that have not
+    /// accepted the key, each with the reason.
     pub async fn renew(&self, deadline: Instant) -> Vec<(NodeId, String)> {
         let all = self.shared.runtime.spawn(renew::all(Arc::clone(&self.shared), deadline));
-        // Fails only with the runtime.
+        // Joining fails only if the runtime is shutting down.
         all.await.unwrap_or_else(|error| vec![(self.shared.me(), error.to_string())])
     }
 
-    /// The certificates that the connected peers have shown last.
+    /// The certificate that each connected peer presented most recently.
     pub fn shown(&self) -> Vec<ShownStamp> {
         let slots = self.shared.slots();
         slots.values().filter_map(|slot| Some(slot.link.load_full()?.shown())).collect()
     }
 
-    /// The newest protocol version that this node and a peer both know; `None` without a connection.
+    /// The protocol version negotiated with a peer, or `None` if it is not connected.
     pub fn protocol(&self, of: NodeId) -> Option<u16> {
         self.shared.link(of).ok().map(|link| link.protocol)
     }
 
-    /// Queues a one-way message on the service's ordered stream. Never waits; callable from any
-    /// thread. Bodies above `wire::calls::INLINE_MAX` + 1 MiB are refused: use [`Net::bulk`].
+    /// Queues a one-way message on the service's ordered stream. Never blocks, and may be called
+    /// from any thread. Bodies larger than `wire::calls::INLINE_MAX` + 1 MiB are rejected; use
+    /// [`Net::open_bulk`] for those.
     pub fn send<T: WireEncode>(
         &self,
         to: NodeId,
@@ -350,8 +353,8 @@ impl Net {
         self.shared.link(to)?.send(service, head, body)
     }
 
-    /// Sends a request on the service's ordered stream and waits for its answer. May be polled on
-    /// any runtime, also one without timers. Dropping the future gives the answer up.
+    /// Sends a request on the service's ordered stream and waits for the reply. The future may be
+    /// polled on any runtime, even one without timers. Dropping it discards the reply.
     pub async fn request<T: WireEncode>(
         &self,
         to: NodeId,
@@ -368,7 +371,8 @@ impl Net {
         self.by(deadline, to, whole).await?
     }
 
-    /// The same, but it waits only for the answer's head. Its bytes need a deadline of their own.
+    /// Like [`Net::request`], but returns as soon as the head of the reply arrives. The caller must
+    /// apply its own deadline to reading the body.
     pub async fn request_head<T: WireEncode>(
         &self,
         to: NodeId,
@@ -381,8 +385,8 @@ impl Net {
         self.by(deadline, to, ticket.answer()).await?
     }
 
-    /// Opens a bulk stream, sends `head` (at most 64 KiB) on it, and leaves the rest to the
-    /// caller. At most 256 of them are open to one peer: more wait until the deadline.
+    /// Opens a bulk stream and sends `head` (at most 64 KiB) on it. At most 256 bulk streams can be
+    /// open to one peer; further calls wait until one closes or the deadline passes.
     pub async fn bulk<T: WireEncode>(
         &self,
         to: NodeId,
@@ -405,40 +409,39 @@ impl Net {
         self.by(deadline, to, open).await?.ok_or(RequestError::Lost(to))
     }
 
-    /// Sends a datagram of at most [`MAX_DATAGRAM`] bytes; it may be lost, and is if it is longer
-    /// or there is no connection.
+    /// Sends an unreliable datagram. It is silently dropped if it exceeds [`MAX_DATAGRAM`] bytes or
+    /// the peer is not connected.
     pub fn datagram(&self, to: NodeId, service: ServiceId, bytes: &[u8]) {
         let Ok(link) = self.shared.link(to) else { return };
         if bytes.len() <= MAX_DATAGRAM {
             let datagram = [&[service as u8], bytes].concat();
-            // Datagrams may be lost, and their senders know that.
+            // Senders of datagrams tolerate loss.
             let _ = link.conn(Plane::Control).send_datagram(datagram.into());
         }
     }
 
-    /// The peers; changes at each connect and disconnect, and when a new reason is found why one
-    /// cannot be connected.
+    /// Watches the status of all peers. It changes when a peer connects or disconnects, and when a
+    /// connection attempt fails for a new reason.
     pub fn peers(&self) -> watch::Receiver<Arc<PeerTable>> {
         self.shared.table.subscribe()
     }
 
-    /// Whether a peer has closed its last connection because this node is not a member of the
-    /// cluster any more.
+    /// Whether a peer closed its last connection because this node was removed from the cluster.
     pub fn was_removed(&self) -> bool {
         self.shared.was_removed()
     }
 
-    /// The address it listens on (port 0 resolved).
+    /// The bound address, with the actual port if port 0 was requested.
     pub fn local_addr(&self) -> SocketAddr {
         self.running.local_addr()
     }
 
-    /// Flushes what is queued, tells the peers, closes. Bounded by `grace`.
+    /// Flushes the queues, notifies the peers and closes all connections, waiting at most `grace`.
     pub async fn close(&self, grace: Duration) {
         self.running.close(grace).await;
     }
 
-    /// Waits for `future` with the timers of the component's own runtime: the caller's may have
+    /// Applies a deadline using the control runtime's timers, because the caller's runtime may have
     /// none.
     async fn by<F: Future>(
         &self,

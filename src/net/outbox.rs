@@ -1,8 +1,8 @@
-//! The queue of encoded frames that wait for one stream, bounded in bytes. Any thread appends; one
-//! task takes all frames at once.
+//! The send queue of one stream, bounded in bytes. Any thread appends encoded frames, and a single
+//! writer task takes them in batches.
 //!
-//! While that task sleeps, the stream lies in the queue, and whoever appends may borrow it to
-//! write at once: this saves the wake of a task, and with it often that of a thread.
+//! While the writer is idle, it parks the stream in the queue. A sender may then borrow the stream
+//! and write directly, which avoids waking a task and often a thread.
 
 use std::task::{Context, Poll, Waker};
 
@@ -11,73 +11,69 @@ use parking_lot::Mutex;
 
 use crate::net::frame::HEADER;
 
-/// Bodies up to this many bytes are copied behind their head, so that many small frames make one
-/// piece; longer ones are handed to the transport as they are.
+/// Bodies up to this size are copied after their head, so that many small frames form one chunk.
+/// Larger bodies are passed to the transport without copying.
 const COPY_BELOW: usize = 4 << 10;
 
-/// Why a frame was not taken.
+/// The reason why a frame was not queued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum OutboxError {
-    /// Too many bytes wait.
+    /// The frame would exceed the queue's limit.
     Full,
     /// The stream is closed, or is about to be.
     Closed,
 }
 
-/// What the writer finds.
+/// The result of [`StreamOutbox::poll_take`].
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum OutboxState {
-    /// This many bytes, in the batch.
+    /// The batch contains this many bytes.
     Bytes(usize),
-    /// Nothing, and nothing will come.
+    /// The queue is closed and empty.
     End,
 }
 
-/// A frame to append.
 pub(super) struct OutgoingFrame<'a> {
-    /// Its header.
     pub header: &'a [u8; HEADER],
-    /// Its archive.
     pub head: &'a [u8],
-    /// The bytes beside it.
     pub body: Bytes,
 }
 
-/// The stream and all that waits, borrowed to write at once; to be returned.
+/// The stream and all queued chunks, borrowed for a direct write. It must be returned with
+/// [`StreamOutbox::return_stream`].
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct LentStream<S> {
-    /// The stream.
     pub stream: S,
-    /// What waits.
     pub batch: Vec<Bytes>,
 }
 
-/// The queue of a stream of type `S`.
+/// The send queue for a stream of type `S`.
 pub(super) struct StreamOutbox<S> {
     limit: usize,
     inner: Mutex<OutboxInner<S>>,
 }
 
 struct OutboxInner<S> {
-    /// Whole pieces before `tail`.
+    /// Completed chunks, which precede `tail`.
     pieces: Vec<Bytes>,
-    /// What is appended to.
+    /// The chunk that is being appended to.
     tail: BytesMut,
-    /// Bytes here, with the writer and lent.
+    /// Unwritten bytes, including those held by the writer or a borrower.
     bytes: usize,
-    /// Bytes here.
+    /// The bytes in `chunks` and `tail`.
     waiting: usize,
     closed: bool,
-    /// The writer, when it sleeps.
+    /// Set while the writer is idle.
     waker: Option<Waker>,
-    /// The stream, when the writer sleeps and has opened it.
+    /// The parked stream, if the writer has opened it and is idle.
     stream: Option<S>,
-    /// Somebody has borrowed the stream.
+    /// Whether a sender has borrowed the stream.
     lent: bool,
 }
 
 impl<S> StreamOutbox<S> {
-    /// Takes at most `limit` bytes, including those that the writer has not passed on yet.
+    /// Creates a queue that holds at most `limit` bytes, including those that the writer has taken
+    /// but not yet written.
     pub(super) fn new(limit: usize) -> Self {
         let inner = OutboxInner {
             pieces: Vec::new(),
@@ -92,8 +88,9 @@ impl<S> StreamOutbox<S> {
         Self { limit, inner: Mutex::new(inner) }
     }
 
-    /// Appends a frame; `reserve` bytes may be used beyond the limit. Never waits. If the writer
-    /// sleeps it is woken, or, if the caller can `write` itself, the stream is lent.
+    /// Appends a frame without blocking; it may exceed the limit by `reserve` bytes. If the writer
+    /// is idle, lends the stream to a caller that offers to `write`, and otherwise wakes the
+    /// writer.
     pub(super) fn push(
         &self,
         frame: OutgoingFrame<'_>,
@@ -124,9 +121,11 @@ impl<S> StreamOutbox<S> {
         Ok(None)
     }
 
-    /// Takes the stream back, with what could not be written; `written` bytes were.
+    /// Returns a borrowed stream, after `written` bytes were written. The unwritten chunks go back
+    /// to the front of the queue.
     pub(super) fn give_back(&self, mut lent: LentStream<S>, written: usize) {
         let mut inner = self.inner.lock();
+        debug_assert!(inner.lent, "returned a stream that was not lent");
         inner.lent = false;
         inner.bytes = inner.bytes.saturating_sub(written);
         inner.waiting += lent.batch.iter().map(Bytes::len).sum::<usize>();
@@ -140,14 +139,15 @@ impl<S> StreamOutbox<S> {
         }
     }
 
-    /// Moves all that waits into `batch`, which must be empty, for the one task that writes. While
-    /// nothing waits, `stream` lies here.
+    /// Moves all queued chunks into `batch`, which must be empty. If there are none, parks `stream`
+    /// in the queue. Only the writer task may call this.
     pub(super) fn poll_take(
         &self,
         cx: &Context<'_>,
         stream: &mut Option<S>,
         batch: &mut Vec<Bytes>,
     ) -> Poll<OutboxState> {
+        debug_assert!(batch.is_empty(), "the previous batch was not written");
         let mut inner = self.inner.lock();
         if inner.lent {
             inner.waker = Some(cx.waker().clone());
@@ -169,13 +169,13 @@ impl<S> StreamOutbox<S> {
         })
     }
 
-    /// The writer passed this many bytes on, which makes room for as many.
+    /// Releases the capacity of bytes that the writer has written.
     pub(super) fn written(&self, bytes: usize) {
         let mut inner = self.inner.lock();
         inner.bytes = inner.bytes.saturating_sub(bytes);
     }
 
-    /// Takes no more frames; the writer ends when it has taken what there is.
+    /// Rejects further frames. The writer finishes after it has taken the remaining ones.
     pub(super) fn close(&self) {
         let waker = {
             let mut inner = self.inner.lock();
@@ -185,7 +185,7 @@ impl<S> StreamOutbox<S> {
         wake(waker);
     }
 
-    /// Bytes that wait, those with the writer included.
+    /// The unwritten bytes, including those held by the writer.
     pub(super) fn bytes(&self) -> usize {
         self.inner.lock().bytes
     }
@@ -206,7 +206,7 @@ impl<S> OutboxInner<S> {
         }
     }
 
-    /// Moves all that waits into `batch`; returns its length.
+    /// Moves all queued chunks into `batch`, and returns their size in bytes.
     fn take(&mut self, batch: &mut Vec<Bytes>) -> usize {
         std::mem::swap(&mut self.pieces, batch);
         if !self.tail.is_empty() {
@@ -216,7 +216,8 @@ impl<S> OutboxInner<S> {
     }
 }
 
-/// Never called under the lock: the woken task may run at once on another thread and need it.
+/// Must not be called with the lock held: the task may run immediately on another thread and need
+/// the lock.
 fn wake(waker: Option<Waker>) {
     if let Some(waker) = waker {
         waker.wake();

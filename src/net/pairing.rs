@@ -1,5 +1,6 @@
-//! Gives a control connection its data connection. The dialer makes it during the hello, and sends
-//! on it a secret of the control connection. Each end must show the same certificate on both.
+//! Pairs a data connection with its control connection. The dialer opens the data connection during
+//! the handshake, and sends on it a secret exported from the control connection's TLS session. Each
+//! node must present the same certificate on both connections.
 
 use std::collections::HashMap;
 
@@ -9,7 +10,7 @@ use tokio::sync::oneshot;
 
 use crate::net::error::describe;
 
-/// What the secret is derived for.
+/// The TLS exporter label of the secret.
 const LABEL: &[u8] = b"faasm data connection";
 
 /// Known only to the two ends of a control connection.
@@ -18,10 +19,12 @@ type PairingSecret = [u8; 32];
 fn secret(control: &Connection) -> Result<PairingSecret, String> {
     let mut secret = PairingSecret::default();
     let exported = control.export_keying_material(&mut secret, LABEL, &[]);
-    exported.map(|()| secret).map_err(|_| "the connection has no secret to show".to_owned())
+    exported
+        .map(|()| secret)
+        .map_err(|_| "failed to export keying material from the connection".to_owned())
 }
 
-/// Completes a data connection that is being dialed for `control`.
+/// Finishes dialing the data connection for `control`, and sends the pairing secret on it.
 pub(super) async fn join(control: &Connection, data: Connecting) -> Result<Connection, String> {
     let lost = |error| describe(control.remote_address(), &error);
     let data = data.await.map_err(lost)?;
@@ -30,12 +33,13 @@ pub(super) async fn join(control: &Connection, data: Connecting) -> Result<Conne
     Ok(data)
 }
 
-/// The hellos that wait for their data connection; at most as many as there are handshakes.
+/// The handshakes that are waiting for their data connection. The limit on concurrent handshakes
+/// bounds their number.
 #[derive(Default)]
 pub(super) struct PendingPairs(Mutex<HashMap<PairingSecret, oneshot::Sender<Connection>>>);
 
 impl PendingPairs {
-    /// The data connection of `control` will come out of the receiver.
+    /// Registers a handshake. The receiver yields the data connection for `control`.
     pub(super) fn expect(
         &self,
         control: &Connection,
@@ -47,7 +51,7 @@ impl PendingPairs {
         Ok(receiver)
     }
 
-    /// Takes a data connection to the hello that waits for it.
+    /// Accepts a data connection and passes it to the handshake that is waiting for it.
     pub(super) async fn accept(&self, incoming: Incoming) -> Result<(), String> {
         let from = incoming.remote_address();
         let data = incoming.await.map_err(|error| describe(from, &error))?;
@@ -56,6 +60,6 @@ impl PendingPairs {
         recv.read_exact(&mut secret).await.map_err(|error| error.to_string())?;
         let hello = self.0.lock().remove(&secret);
         let taken = hello.and_then(|hello| hello.send(data).ok());
-        taken.ok_or_else(|| "no hello waits for this data connection".to_owned())
+        taken.ok_or_else(|| "no handshake is waiting for this data connection".to_owned())
     }
 }

@@ -1,84 +1,115 @@
-//! Decides when to dial a peer and which connection to keep. Pure: events go in, with the time and
-//! a random number, and effects come out.
+//! The state machine that decides when to dial a peer and which connection to keep. It performs no
+//! I/O: it takes an event, the time and a random number, and returns effects.
 //!
-//! Of two nodes the one with the lower number dials and the other waits: so each pair has one
-//! connection, without a race.
+//! The node with the lower id dials and the other one listens, so each pair of nodes has exactly
+//! one link and simultaneous dials cannot race.
 
 use std::time::{Duration, Instant};
 
 use crate::backoff::Backoff;
 use crate::id::Incarnation;
 
-/// After a connection that lived this long, the peer is dialed again at once. One that ends sooner
-/// may do so every time, so the pauses between attempts grow.
+/// A connection that lasted this long is redialed immediately. One that closed sooner may keep
+/// failing, so it is redialed with exponential backoff.
 const STABLE: Duration = Duration::from_secs(5);
 
-/// The shortest pause between attempts to dial. A process that restarts is back after tens of
-/// milliseconds.
+/// The initial backoff. A restarting process is back within tens of milliseconds.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
-/// The longest: a node that comes back is found again this soon.
+/// The maximum backoff, which bounds how long a recovered node stays disconnected.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
-/// What happened.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum PeerEvent {
-    /// The component opens.
+    /// The network component was opened.
     Start,
-    /// A wait is over.
-    Due { attempt: u64 },
-    /// An attempt to dial failed.
-    Failed { attempt: u64, why: String },
-    /// A connection was made, in either direction, and passed the hello.
-    Arrived { link: u64, incarnation: Incarnation },
-    /// A connection ended.
-    Ended { link: u64, why: String },
-    /// A connection that seems to be the peer's did not pass.
-    Refused { why: String },
+    /// The backoff after the given attempt has elapsed.
+    Due {
+        attempt: u64,
+    },
+    Failed {
+        attempt: u64,
+        why: String,
+    },
+    /// A connection in either direction completed the handshake.
+    Arrived {
+        link: u64,
+        incarnation: Incarnation,
+    },
+    Ended {
+        link: u64,
+        why: String,
+    },
+    /// An incoming connection that appears to be from this peer failed the handshake.
+    Refused {
+        why: String,
+    },
     /// The peer's address changed.
     Moved,
-    /// The component closes.
+    /// The network component is closing.
     Stop,
 }
 
-/// What to do.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum PeerEffect {
-    /// Dial, dropping any attempt before this one.
-    Dial { attempt: u64 },
-    /// Say `Due` after this long.
-    Wait { attempt: u64, pause: Duration },
-    /// Use the connection that arrived, and publish that the peer is up.
-    Install { link: u64 },
-    /// Close this connection: another takes its place.
-    Replace { link: u64 },
-    /// Close the connection that arrived.
-    Discard { why: String },
-    /// Publish that the peer is down, and why.
-    Down { why: String },
-    /// Publish why it is still down.
-    Note { why: String },
-    /// Flush this connection and close it.
-    Drain { link: u64 },
-    /// Drop the attempt to dial.
+    /// Dial the peer, cancelling any earlier attempt.
+    Dial {
+        attempt: u64,
+    },
+    /// Deliver `BackoffElapsed` after the delay.
+    Wait {
+        attempt: u64,
+        pause: Duration,
+    },
+    /// Use the new connection, and publish that the peer is up.
+    Install {
+        link: u64,
+    },
+    /// Close this link, which a newer one replaces.
+    Replace {
+        link: u64,
+    },
+    /// Close the new connection.
+    Discard {
+        why: String,
+    },
+    /// Publish that the peer is down.
+    Down {
+        why: String,
+    },
+    /// Publish the reason why the peer is still down.
+    Note {
+        why: String,
+    },
+    /// Flush this link and close it.
+    Drain {
+        link: u64,
+    },
     GiveUp,
 }
 
-/// The connection to the peer, or what is done to get one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ConnectionState {
-    /// The peer is to dial.
+    /// Waiting for the peer to dial.
     Listening,
-    /// An attempt is under way.
-    Dialing { attempt: u64 },
-    /// The next attempt waits.
-    Waiting { attempt: u64 },
-    /// Connected.
-    Up { link: u64, incarnation: Incarnation, since: Instant },
-    /// Over; this connection may still be flushed.
-    Stopped { draining: Option<u64> },
+    Dialing {
+        attempt: u64,
+    },
+    /// Backing off after the given attempt.
+    Waiting {
+        attempt: u64,
+    },
+    Up {
+        link: u64,
+        incarnation: Incarnation,
+        since: Instant,
+    },
+    /// Shut down; a link may still be flushing.
+    Stopped {
+        draining: Option<u64>,
+    },
 }
 
-/// One peer.
+/// The connection state machine for one peer.
 #[derive(Debug)]
 pub(super) struct PeerCore {
     dials: bool,
@@ -88,13 +119,13 @@ pub(super) struct PeerCore {
 }
 
 impl PeerCore {
-    /// A peer that this node dials, or that dials this node.
+    /// `dials` is true if this node is the one that dials.
     pub(super) fn new(dials: bool) -> Self {
         let backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         Self { dials, state: ConnectionState::Listening, attempts: 0, backoff }
     }
 
-    /// Takes one event. `jitter` is a random number from 0 to 1.
+    /// Handles one event. `jitter` is a random number between 0 and 1.
     pub(super) fn handle(
         &mut self,
         event: PeerEvent,
@@ -169,13 +200,15 @@ impl PeerCore {
         PeerEffect::Wait { attempt: self.attempts, pause: self.backoff.pause_with(jitter) }
     }
 
-    /// The newer connection replaces the old one: the peer knows better that the old one is dead. A
-    /// connection of an older life of the peer comes from a process that should not run any more.
+    /// A new connection replaces the current one, because the peer reconnects only if it considers
+    /// the current one dead. A connection from an older incarnation is discarded: it comes from a
+    /// process that should no longer be running.
     fn arrived(&mut self, link: u64, incarnation: Incarnation, now: Instant) -> Vec<PeerEffect> {
         let mut effects = Vec::new();
         if let ConnectionState::Up { link: old, incarnation: current, .. } = self.state {
             if incarnation < current {
-                let why = format!("it comes in incarnation {incarnation}, and {current} is here");
+                let why =
+                    format!("incarnation {incarnation} is stale; {current} is already connected");
                 return vec![PeerEffect::Discard { why }];
             }
             effects.push(PeerEffect::Replace { link: old });
@@ -267,7 +300,7 @@ mod tests {
             feed(&mut core, vec![arrived(3, 6)]),
             [PeerEffect::Replace { link: 2 }, PeerEffect::Install { link: 3 }]
         );
-        let expected = why("it comes in incarnation i5, and i6 is here");
+        let expected = why("incarnation i5 is stale; i6 is already connected");
         assert_eq!(feed(&mut core, vec![arrived(4, 5)]), [PeerEffect::Discard { why: expected }]);
     }
 

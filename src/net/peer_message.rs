@@ -1,4 +1,4 @@
-//! What the actor of a peer is told.
+//! The messages of a peer's actor.
 
 use quinn::Connection;
 
@@ -6,23 +6,21 @@ use crate::net::certificate_metadata::ShownStamp;
 use crate::net::peer::PeerEvent;
 use crate::wire::hello::HelloMessage;
 
-/// What a peer's actor is told.
 pub(super) enum PeerMsg {
-    /// What the core takes as it is.
+    /// An event that is passed to the state machine unchanged.
     Event(PeerEvent),
-    /// A connection to the peer was made.
     Arrived(EstablishedConnection),
-    /// Fails the actor, to see what its supervisor does.
+    /// Makes the actor panic, to test its supervision.
     #[cfg(test)]
     Panic,
 }
 
-/// A connection that both sides agreed on.
+/// A pair of connections that completed the handshake.
 pub(super) struct EstablishedConnection {
     /// The control and the data connection.
     pub conns: [Connection; 2],
-    /// What the peer said of itself.
+    /// The peer's hello.
     pub hello: HelloMessage,
-    /// What it has shown.
+    /// The peer's certificate.
     pub shown: ShownStamp,
 }

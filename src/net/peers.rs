@@ -1,4 +1,4 @@
-//! What other components see of the peers.
+//! The status of peers, as other components see it.
 
 use std::time::{Duration, Instant};
 
@@ -7,34 +7,31 @@ use crate::id::{Incarnation, NodeId};
 /// The node at the other end of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Peer {
-    /// Which node.
     pub node: NodeId,
-    /// Which of its lives.
+    /// Incremented at every start of the node, so that a restart can be detected.
     pub incarnation: Incarnation,
-    /// Which connection to it: a new number after each reconnection. Messages of an older link
+    /// The id of the link, which increases with each reconnection. Messages sent on an older link
     /// may have been lost.
     pub link: u64,
 }
 
-/// What is known of one peer.
 #[derive(Clone, Debug)]
 pub struct PeerStatus {
-    /// The live connection, if there is one.
+    /// The current connection, if any.
     pub up: Option<Peer>,
-    /// When that last changed.
+    /// When `up` last changed.
     pub since: Instant,
-    /// Smoothed round trip time, when up; brought up to date every second.
+    /// The smoothed round-trip time while the peer is up, updated every second.
     pub rtt: Option<Duration>,
-    /// Why it is down: the last error, for people.
+    /// A human-readable reason why the peer is down.
     pub last_error: Option<String>,
 }
 
 impl PeerStatus {
-    /// Of a peer that there was no connection to yet.
     pub(super) fn unseen() -> Self {
         Self { up: None, since: Instant::now(), rtt: None, last_error: None }
     }
 }
 
-/// All peers, without this node. One that was removed is not there any more.
+/// The status of all current peers. It excludes this node and removed nodes.
 pub type PeerTable = std::collections::BTreeMap<NodeId, PeerStatus>;

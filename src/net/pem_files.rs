@@ -8,20 +8,16 @@ use std::path::Path;
 use crate::config::{pem, text};
 use crate::net::identity_error::IdentityError;
 
-/// The authority's certificate.
 pub(super) const CA_CERT: &str = "ca.pem";
-/// The authority's private key.
 pub(super) const CA_KEY: &str = "ca-key.pem";
-/// A node's certificate.
 pub(super) const NODE_CERT: &str = "node.pem";
-/// A node's private key.
 pub(super) const NODE_KEY: &str = "node-key.pem";
 
-/// Holds the new texts of a node's three files while those are written.
+/// The journal that holds the new contents of a node's three files while they are replaced.
 const JOURNAL: &str = "node-next.pem";
-/// Its largest size, in bytes; certificates and keys are far smaller.
+/// The maximum size of the journal. Certificates and keys are far smaller.
 const MAX_JOURNAL: u64 = 64 << 10;
-/// Separates the texts in it; no PEM contains this.
+/// Separates the files in the journal. It cannot occur in PEM.
 const BETWEEN: &str = "\n=== next file ===\n";
 
 /// Reads a certificate or a key.
@@ -30,12 +26,13 @@ pub(super) fn read(path: &Path) -> Result<String, IdentityError> {
         .map_err(|source| IdentityError::File { path: path.display().to_string(), source })
 }
 
-/// Records the new texts of the node's key, its certificate and the authority's.
+/// Writes the node's new key, its certificate and the CA certificate to the journal.
 pub(super) fn begin(dir: &Path, texts: [&str; 3]) -> Result<(), IdentityError> {
     write_secret(&dir.join(JOURNAL), &texts.join(BETWEEN))
 }
 
-/// Writes the three files from the record, if there is one, also after a crash.
+/// Writes the three files from the journal, if there is one, and removes it. This also recovers
+/// from a crash.
 pub(super) fn finish(dir: &Path) -> Result<(), IdentityError> {
     let journal = dir.join(JOURNAL);
     if !journal.exists() {
@@ -45,7 +42,9 @@ pub(super) fn finish(dir: &Path) -> Result<(), IdentityError> {
     let text = text::read(&journal, MAX_JOURNAL).map_err(failed)?;
     let parts: Vec<&str> = text.split(BETWEEN).collect();
     let [key, cert, ca] = parts.as_slice() else {
-        return Err(failed(std::io::Error::other("it should have three parts: remove it")));
+        return Err(failed(std::io::Error::other(
+            "the journal is corrupt (expected three parts); remove it",
+        )));
     };
     write_secret(&dir.join(NODE_KEY), key)?;
     write(&dir.join(NODE_CERT), cert)?;
@@ -53,18 +52,18 @@ pub(super) fn finish(dir: &Path) -> Result<(), IdentityError> {
     fs::remove_file(&journal).map_err(failed)
 }
 
-/// Writes a file that anyone may read.
+/// Writes a world-readable file.
 pub(super) fn write(path: &Path, text: &str) -> Result<(), IdentityError> {
     write_mode(path, text, 0o644)
 }
 
-/// Writes a file for its owner only.
+/// Writes a file that only its owner can read.
 pub(super) fn write_secret(path: &Path, text: &str) -> Result<(), IdentityError> {
     write_mode(path, text, 0o600)
 }
 
-/// Writes a new file and renames it: a crash leaves the old file or the new one, and others cannot
-/// read a key even for a moment.
+/// Writes a temporary file with the final mode and renames it, so that a crash leaves either the
+/// old or the new file and a key is never readable by others.
 fn write_mode(path: &Path, text: &str, mode: u32) -> Result<(), IdentityError> {
     let failed = |source| IdentityError::File { path: path.display().to_string(), source };
     if let Some(dir) = path.parent() {

@@ -1,4 +1,4 @@
-//! The requests of one (peer, service) that wait for their answers.
+//! The requests to one service of one peer that await a reply.
 
 use std::collections::HashMap;
 
@@ -7,22 +7,21 @@ use tokio::sync::oneshot;
 
 use crate::net::{Reply, ReplyBody, RequestError};
 
-/// Most requests under way to one peer and service, on either side.
+/// The maximum number of requests in flight per peer and service, enforced by both nodes.
 pub(super) const MAX_PENDING: usize = 65_536;
 
-/// What comes of a request.
 pub(super) type RequestOutcome = Result<Reply<ReplyBody>, RequestError>;
 
-/// Why a request was not entered.
+/// The reason why a request could not be registered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum EntryRefused {
-    /// [`MAX_PENDING`] are under way.
+    /// [`MAX_PENDING`] requests are in flight.
     Full,
-    /// The connection is gone.
+    /// The link has closed.
     Closed,
 }
 
-/// The table. Ids begin at 1 and are never used twice.
+/// The table of pending requests. Ids start at 1 and are never reused.
 #[derive(Default)]
 pub(super) struct PendingRequests {
     inner: Mutex<PendingInner>,
@@ -36,7 +35,7 @@ struct PendingInner {
 }
 
 impl PendingRequests {
-    /// Adds a request; the receiver yields its answer or its failure.
+    /// Registers a request. Returns its id and a receiver for its outcome.
     pub(super) fn enter(&self) -> Result<(u64, oneshot::Receiver<RequestOutcome>), EntryRefused> {
         let mut inner = self.inner.lock();
         if inner.closed {
@@ -52,22 +51,22 @@ impl PendingRequests {
         Ok((id, receiver))
     }
 
-    /// Ends a request. An unknown id belongs to a request whose deadline passed, or was made up by
-    /// the peer: nobody waits for it.
+    /// Completes a request. An unknown id is ignored: the request timed out, or the peer invented
+    /// the id.
     pub(super) fn finish(&self, id: u64, result: RequestOutcome) {
         let waiter = self.inner.lock().waiters.remove(&id);
         if let Some(waiter) = waiter {
-            // The requester may have stopped waiting at this moment.
+            // The requester may have just stopped waiting.
             let _ = waiter.send(result);
         }
     }
 
-    /// Gives a request up.
+    /// Abandons a request.
     pub(super) fn forget(&self, id: u64) {
         self.inner.lock().waiters.remove(&id);
     }
 
-    /// Ends all with `error` and takes no more.
+    /// Fails all pending requests with `error`, and rejects new ones.
     pub(super) fn fail_all(&self, error: &RequestError) {
         let waiters = {
             let mut inner = self.inner.lock();
@@ -79,7 +78,6 @@ impl PendingRequests {
         }
     }
 
-    /// How many are under way.
     pub(super) fn len(&self) -> usize {
         self.inner.lock().waiters.len()
     }

@@ -1,42 +1,42 @@
-//! The two planes between a pair of nodes, and how a packet says to which it belongs.
+//! The control and data planes, and how a packet identifies its plane.
 //!
-//! The connection ids of the data plane begin with [`DATA_TAG`]. All other packets belong to the
-//! control plane, also those of nodes with an older protocol, whose hello is refused there.
+//! Data-plane connection ids start with [`DATA_TAG`]. All other packets belong to the control
+//! plane, including those from nodes with an older protocol, whose hello is rejected there.
 
 use quinn::ConnectionId;
 
-/// What the connection ids of the data plane begin with.
+/// The prefix of data-plane connection ids.
 pub(super) const DATA_TAG: [u8; 4] = *b"data";
 /// The bit of a packet's first byte that marks a long header (RFC 8999, section 5).
 pub(super) const LONG_HEADER: u8 = 0x80;
-/// Where the receiver's connection id begins in a long header: behind version and length.
+/// The offset of the destination connection id in a long header, after the version and length.
 pub(super) const LONG_ID_AT: usize = 6;
-/// The same in a short header.
+/// The offset of the destination connection id in a short header.
 pub(super) const SHORT_ID_AT: usize = 1;
-/// Random bytes of a connection id: as many as RFC 9000 asks of a dialer's first one.
+/// The number of random bytes in a connection id: the minimum that RFC 9000 requires of a client's
+/// initial id.
 const RANDOM_LEN: usize = 8;
 
-/// One of the two connections to a peer. Each has its own socket, windows and threads.
+/// One of the two connections to a peer. Each has its own socket, flow-control windows and threads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Plane {
-    /// Little traffic that must keep its time: Raft, sessions, locks, load reports.
+    /// Low-volume, latency-sensitive traffic: Raft, sessions, locks and load reports.
     Control = 0,
-    /// What functions cause: calls, MPI, state, blobs.
+    /// Traffic caused by functions: calls, MPI, state and blobs.
     Data = 1,
 }
 
 impl Plane {
-    /// Both, each at the index of its number.
+    /// Both planes, indexed by discriminant.
     pub(super) const BOTH: [Self; 2] = [Self::Control, Self::Data];
 
-    /// The plane that a packet is for.
+    /// Classifies a packet by its destination connection id.
     pub(super) fn of(packet: &[u8]) -> Self {
         let long = packet.first().is_some_and(|first| first & LONG_HEADER != 0);
         let id = packet.get(if long { LONG_ID_AT } else { SHORT_ID_AT }..).unwrap_or_default();
         if id.starts_with(&DATA_TAG) { Self::Data } else { Self::Control }
     }
 
-    /// The other one.
     pub(super) fn other(self) -> Self {
         match self {
             Self::Control => Self::Data,
@@ -44,7 +44,7 @@ impl Plane {
         }
     }
 
-    /// The name in messages.
+    /// The name used in error messages.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Control => "control",
@@ -52,7 +52,7 @@ impl Plane {
         }
     }
 
-    /// A new connection id.
+    /// Generates a random connection id for this plane.
     pub(super) fn connection_id(self) -> ConnectionId {
         let mut random: [u8; RANDOM_LEN] = rand::random();
         while random.starts_with(&DATA_TAG) {
@@ -61,7 +61,7 @@ impl Plane {
         ConnectionId::new(&[self.tag(), &random].concat())
     }
 
-    /// Bytes of a connection id.
+    /// The length of this plane's connection ids in bytes.
     pub(super) fn id_len(self) -> usize {
         self.tag().len() + RANDOM_LEN
     }

@@ -1,8 +1,10 @@
-//! How a node keeps its connections when it replaces its key: it dials a second connection with the
-//! new certificate, and proves there that it holds the secrets of the first one. The peer then
-//! counts the first one as made with the new key, so that the old key can be revoked without
-//! closing connections and failing their calls. A thief who connected with the old key does not
-//! know those secrets and is disconnected when that key is revoked.
+//! Key renewal without reconnecting.
+//!
+//! A node that has replaced its key dials a second connection with the new certificate, and proves
+//! on it that it knows the TLS secrets of the existing link. The peer then associates that link
+//! with the new key, so the old key can be revoked without closing links and failing their calls.
+//! An attacker who connected with the stolen old key gains nothing from the owner's proof, which is
+//! bound to the owner's link, and is disconnected when the old key is revoked.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,23 +22,22 @@ use crate::net::plane::Plane;
 use crate::net::shared::NetShared;
 use crate::net::tls::ALPN_RENEW;
 
-/// What the proof is derived for.
+/// The TLS exporter label of the proof.
 const LABEL: &[u8] = b"faasm renewed key";
-/// Bytes of the proof.
 const PROOF: usize = 32;
-/// What the peer confirms with.
+/// The byte with which the peer confirms the new key.
 const TAKEN: u8 = 1;
-/// Pause before a peer that has not taken the key is asked again.
+/// The delay before retrying a peer that has not accepted the key.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// Whether the dialer of this connection only wants to prove a key.
+/// Whether this connection was dialed only to prove a new key.
 pub(super) fn is_renewal(conn: &Connection) -> bool {
     let data = conn.handshake_data().and_then(|any| any.downcast::<HandshakeData>().ok());
     data.is_some_and(|data| data.protocol.as_deref() == Some(ALPN_RENEW))
 }
 
-/// A secret that only the two ends of `link` know. It depends on which end proves, so neither can
-/// repeat the other's proof.
+/// Derives a secret that only the two ends of `link` know. It depends on the prover, so neither
+/// node can replay the other's proof.
 fn proof(link: &PeerLink, prover: NodeId) -> Result<[u8; PROOF], String> {
     let mut proof = [0; PROOF];
     let exported = link.conn(Plane::Control).export_keying_material(
@@ -44,11 +45,11 @@ fn proof(link: &PeerLink, prover: NodeId) -> Result<[u8; PROOF], String> {
         LABEL,
         &prover.0.to_le_bytes(),
     );
-    exported.map_err(|_| "the connection has no secret to show".to_owned())?;
+    exported.map_err(|_| "failed to export keying material from the connection".to_owned())?;
     Ok(proof)
 }
 
-/// Accepts the new key of a peer for the existing connection.
+/// Verifies a peer's proof, and associates its new key with the existing link.
 pub(super) async fn answer(
     shared: &NetShared,
     conn: &Connection,
@@ -60,25 +61,27 @@ pub(super) async fn answer(
     let mut shown = [0; PROOF];
     recv.read_exact(&mut shown).await.map_err(|error| lost(&error))?;
     let certificate = hello_exchange::check(shared, conn, &hello, ConnectionSide::Renews)?;
-    let taken = shared.slot(node).ok_or_else(|| "it was removed".to_owned()).and_then(|slot| {
-        let link = slot.link.load_full().ok_or_else(|| "there is no connection".to_owned())?;
-        // Comparing as hashes takes the same time wherever they differ.
-        let same = blake3::hash(&proof(&link, node)?) == blake3::hash(&shown);
-        let own = same && link.peer.incarnation == hello.incarnation;
-        own.then(|| link.set_shown(certificate))
-            .ok_or_else(|| "it is another connection's end".to_owned())
-    });
+    let taken =
+        shared.slot(node).ok_or_else(|| "the node was removed".to_owned()).and_then(|slot| {
+            let link =
+                slot.link.load_full().ok_or_else(|| "the node is not connected".to_owned())?;
+            // Hashes are compared in constant time.
+            let same = blake3::hash(&proof(&link, node)?) == blake3::hash(&shown);
+            let own = same && link.peer.incarnation == hello.incarnation;
+            own.then(|| link.set_shown(certificate))
+                .ok_or_else(|| "the proof is for a different connection".to_owned())
+        });
     taken.map_err(|why| {
-        hello_exchange::refuse(conn, format!("the new key of {node} was not taken: {why}"))
+        hello_exchange::refuse(conn, format!("failed to verify the new key of {node}: {why}"))
     })?;
-    tracing::info!(peer = %node, "the peer has proven a new key");
+    tracing::info!(peer = %node, "accepted the peer's new key");
     send.write_all(&[TAKEN]).await.map_err(|error| lost(&error))?;
-    // The dialer closes when it has read the answer.
+    // The dialer closes the connection after it has read the confirmation.
     conn.closed().await;
     Ok(())
 }
 
-/// Proves the key of the current identity on every live connection.
+/// Proves the current key on every open link. Returns the peers that did not accept it.
 pub(super) async fn all(shared: Arc<NetShared>, deadline: Instant) -> Vec<(NodeId, String)> {
     let slots = shared.slots();
     let links = slots.values().filter_map(|slot| slot.link.load_full());
@@ -95,7 +98,7 @@ async fn until_taken(
     let node = link.peer.node;
     loop {
         let Err(why) = one(shared, &link).await else { return (node, Ok(())) };
-        // A closed connection needs no proof: the next one begins with the new key.
+        // A closed link needs no proof, because the next one will use the new key.
         if link.ended().is_some() {
             return (node, Ok(()));
         }
@@ -115,11 +118,11 @@ async fn one(shared: &NetShared, link: &PeerLink) -> Result<(), String> {
         let connecting = shared
             .endpoint(Plane::Control)
             .connect_with(shared.tls_identity.renew(), addr, &name)
-            .map_err(|error| format!("{node} cannot be dialed at {addr}: {error}"))?;
+            .map_err(|error| format!("failed to connect to {node} at {addr}: {error}"))?;
         let conn = connecting.await.map_err(|error| describe(node, &error))?;
         prove(shared, &conn, link).await
     });
-    proven.await.unwrap_or_else(|_| Err(format!("{node} does not answer at {addr}")))
+    proven.await.unwrap_or_else(|_| Err(format!("timed out connecting to {node} at {addr}")))
 }
 
 async fn prove(shared: &NetShared, conn: &Connection, link: &PeerLink) -> Result<(), String> {
@@ -128,7 +131,7 @@ async fn prove(shared: &NetShared, conn: &Connection, link: &PeerLink) -> Result
     let shown = hello_exchange::certificate(conn)?;
     if !shared.slot(node).is_some_and(|slot| slot.allows(&shown, shared.tls_identity.generation()))
     {
-        let why = format!("{node} shows a key that is not registered for it");
+        let why = format!("{node} presented a certificate with an unregistered key");
         return Err(hello_exchange::refuse(conn, why));
     }
     let (mut send, mut recv) = conn.open_bi().await.map_err(|error| lost(&error))?;
@@ -140,6 +143,6 @@ async fn prove(shared: &NetShared, conn: &Connection, link: &PeerLink) -> Result
     conn.close(VarInt::from_u32(0), b"");
     match taken {
         [TAKEN] => Ok(()),
-        other => Err(format!("{node} answered {}", printable(&other))),
+        other => Err(format!("{node} sent an unexpected response: {}", printable(&other))),
     }
 }

@@ -1,5 +1,5 @@
-//! The bytes beside an answer. Long ones are passed on from the packets as they arrive, so that who
-//! asked can put them in their place while the rest is under way.
+//! The body of a reply. A large body is streamed as its packets arrive, so that the requester can
+//! copy it to its destination while the rest is still in flight.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -9,10 +9,10 @@ use std::task::{Poll, Waker};
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 
-/// Shorter pieces are copied: each would keep alive the whole buffer that its packet came in.
+/// Smaller chunks are copied, because each would keep its whole packet buffer allocated.
 const SHORT_PIECE: usize = 512;
 
-/// The bytes of one answer that were not taken yet.
+/// The unread part of a reply's body.
 #[derive(Debug)]
 pub struct ReplyBody {
     len: usize,
@@ -29,13 +29,13 @@ enum BodySource {
 struct ArrivedPieces {
     pieces: VecDeque<Bytes>,
     bytes: usize,
-    /// No more will come.
+    /// Whether the feed was dropped, so that no more chunks will arrive.
     ended: bool,
-    /// Who waits, and for how many bytes.
+    /// The waiting reader, and the number of bytes that it needs.
     reader: Option<(Waker, usize)>,
 }
 
-/// Adds to a [`ReplyBody`]; what is missing when this is dropped is lost.
+/// The producer side of a streamed [`ReplyBody`]. Dropping it early truncates the body.
 pub(super) struct BodyFeed(Arc<Mutex<ArrivedPieces>>);
 
 impl From<Bytes> for ReplyBody {
@@ -45,13 +45,13 @@ impl From<Bytes> for ReplyBody {
 }
 
 impl ReplyBody {
-    /// One of so many bytes, none of which is here yet.
+    /// Creates a body of `len` bytes that will arrive through the feed.
     pub(super) fn arriving(len: usize) -> (Self, BodyFeed) {
         let arrived = Arc::<Mutex<ArrivedPieces>>::default();
         (Self { len, source: BodySource::Arriving(arrived.clone()) }, BodyFeed(arrived))
     }
 
-    /// One of so many bytes, of which only these came.
+    /// Creates a body of `len` bytes that was truncated after `received`.
     #[cfg(test)]
     pub fn broken_off(came: Bytes, len: usize) -> Self {
         let (body, feed) = Self::arriving(len);
@@ -59,13 +59,13 @@ impl ReplyBody {
         body
     }
 
-    /// How many bytes are left, arrived or not.
+    /// The number of unread bytes, including those that have not arrived.
     pub fn left(&self) -> usize {
         self.len
     }
 
-    /// The next `len` bytes, once they are here; `None` if they will never be. It waits as long as
-    /// the connection lives.
+    /// Waits for the next `len` bytes, without a timeout while the connection is open. Returns
+    /// `None` if the body is shorter or was truncated.
     pub async fn take(&mut self, len: usize) -> Option<Bytes> {
         let left = self.len.checked_sub(len)?;
         let taken = match &mut self.source {
@@ -81,7 +81,7 @@ impl ReplyBody {
         Some(taken)
     }
 
-    /// All that is left.
+    /// Reads the rest of the body.
     pub async fn whole(mut self) -> Option<Bytes> {
         self.take(self.len).await
     }
@@ -101,12 +101,12 @@ impl ArrivedPieces {
             taken.push(piece);
             self.pieces.pop_front_if(|first| first.is_empty());
         }
+        debug_assert_eq!(missing, 0, "the buffered chunks hold fewer bytes than were counted");
         Poll::Ready(Some(taken))
     }
 }
 
 impl BodyFeed {
-    /// The next bytes have arrived.
     pub fn add(&self, piece: Bytes) {
         let piece = if piece.len() < SHORT_PIECE { Bytes::copy_from_slice(&piece) } else { piece };
         self.change(|arrived| {

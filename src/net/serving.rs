@@ -1,4 +1,4 @@
-//! The life of the two connections to a peer: which tasks run for each, and how both end together.
+//! Runs the tasks of a link's two connections, and closes both when either fails.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use crate::net::streams::{self, ServiceReceivers, TaskEnd};
 
 type TaskResult = Result<TaskEnd, ProtocolFault>;
 
-/// Serves both connections until they end; returns the reason. By then no receiver is called for
-/// them any more.
+/// Serves both connections until they close, and returns the reason. No receiver is called for this
+/// link after it returns.
 pub(super) async fn serve(
     link: Arc<PeerLink>,
     inbounds: ServiceReceivers,
@@ -31,7 +31,7 @@ pub(super) async fn serve(
     serve_plane(Arc::clone(&link), Plane::Control, inbounds).await;
     let _ = served.await;
     link.bury();
-    link.ended().unwrap_or_else(|| "it ended".to_owned())
+    link.ended().unwrap_or_else(|| "the connection closed".to_owned())
 }
 
 async fn serve_plane(link: Arc<PeerLink>, plane: Plane, inbounds: ServiceReceivers) {
@@ -50,8 +50,8 @@ async fn serve_plane(link: Arc<PeerLink>, plane: Plane, inbounds: ServiceReceive
     for service in ServiceId::ALL.into_iter().filter(|service| service.plane() == plane) {
         tasks.push(guarded(streams::write(&link, service)));
     }
-    // What arrived before the peer closed is still delivered: it may be the last results of a node
-    // that stops. All tasks end when they have nothing more.
+    // Keep delivering what arrived before the peer closed the connection: it may be the last
+    // results of a node that is stopping. Each task exits when it has no more input.
     while let Some(ended) = tasks.next().await {
         match ended {
             Ok(TaskEnd::Opened(stream)) => {
@@ -68,7 +68,10 @@ async fn serve_plane(link: Arc<PeerLink>, plane: Plane, inbounds: ServiceReceive
             Err(fault) => {
                 if fault.code == CloseCode::Malformed {
                     let why = &fault.why;
-                    tracing::warn!(why, "the connection is closed: the peer broke the protocol");
+                    tracing::warn!(
+                        why,
+                        "closing the connection because the peer violated the protocol"
+                    );
                 }
                 link.close(&fault);
             }
@@ -79,12 +82,12 @@ async fn serve_plane(link: Arc<PeerLink>, plane: Plane, inbounds: ServiceReceive
     }
 }
 
-/// Makes a fault of a panic: after one of a receiver messages are missing, so the peer must connect
-/// again.
+/// Converts a panic into a fault. A receiver that panics loses messages, so the peer must
+/// reconnect.
 fn guarded<'a>(task: impl Future<Output = TaskResult> + Send + 'a) -> BoxFuture<'a, TaskResult> {
     Box::pin(async {
         AssertUnwindSafe(task).catch_unwind().await.unwrap_or_else(|_| {
-            let why = "a task of the connection failed".to_owned();
+            let why = "a connection task panicked".to_owned();
             tracing::error!("{why}");
             Err(ProtocolFault { code: CloseCode::Internal, why })
         })

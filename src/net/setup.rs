@@ -1,4 +1,4 @@
-//! How the component starts and stops.
+//! Startup and shutdown of the network component.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,31 +21,27 @@ use crate::net::transport;
 use crate::wire::MAX_HEAD;
 use crate::wire::hello::HelloMessage;
 
-/// Keep-alives that must fit into the permitted silence: with fewer, one lost packet would look
-/// like a dead peer.
+/// The minimum number of keep-alives per idle timeout. With fewer, one lost packet would look like
+/// a dead peer.
 const KEEP_ALIVES: u32 = 3;
 
-/// What the component is started with.
+/// The arguments of [`Net::start`](super::Net::start).
 #[derive(Debug, Clone)]
 pub struct NetSetup {
-    /// This node.
     pub me: NodeId,
-    /// Which of its lives.
+    /// Incremented at every start, so that peers can detect a restart.
     pub incarnation: Incarnation,
-    /// Its cluster.
     pub cluster: ClusterId,
-    /// Where to listen; port 0 picks a free one.
+    /// The address to bind; port 0 selects a free port.
     pub listen: SocketAddr,
-    /// The other nodes; this node's own entry is passed over.
+    /// The other nodes; this node's own entry is ignored.
     pub peers: Vec<PeerSpec>,
-    /// Its certificate.
     pub identity: NodeIdentity,
-    /// Settings.
     pub options: NetOptions,
 }
 
 impl NetSetup {
-    /// Checks everything and binds the socket.
+    /// Validates the settings and the certificate, and binds the socket.
     pub(super) fn prepare(self) -> Result<NetShared, NetError> {
         let runtime = Handle::try_current()?;
         check_options(&self.options)?;
@@ -61,7 +57,7 @@ impl NetSetup {
     }
 }
 
-/// Checks whom an identity names: with another node's name, every peer would refuse it.
+/// Checks that the certificate was issued to this node; otherwise every peer would reject it.
 pub(super) fn check_name(identity: &NodeIdentity, expected: CertName) -> Result<(), NetError> {
     match identity.name()? {
         found if found == expected => Ok(()),
@@ -76,29 +72,29 @@ fn check_options(options: &NetOptions) -> Result<(), NetError> {
     }
     let longest = HEADER + MAX_HEAD + MAX_BODY;
     if options.queue_bytes < longest {
-        return bad(format!("`queue_bytes` must hold the longest message, {longest} bytes"));
+        return bad(format!(
+            "`queue_bytes` must be at least {longest}, the size of the largest message"
+        ));
     }
     Ok(())
 }
 
-/// The running component, which ends when the last handle is dropped.
+/// Owns the supervisor, and stops the component when the last handle is dropped.
 pub(super) struct RunningNet {
     shared: Arc<NetShared>,
     supervisor: Mutex<Option<ActorRef<NetSupervisorMessage>>>,
 }
 
 impl RunningNet {
-    /// Not yet open.
     pub(super) fn new(shared: &Arc<NetShared>) -> Self {
         Self { shared: Arc::clone(shared), supervisor: Mutex::new(None) }
     }
 
-    /// The address it listens on.
     pub(super) fn local_addr(&self) -> SocketAddr {
         self.shared.addr
     }
 
-    /// Starts the supervisor, once.
+    /// Starts the supervisor unless it is already running.
     pub(super) fn open(&self) {
         let mut supervisor = self.supervisor.lock();
         if supervisor.is_some() {
@@ -107,30 +103,32 @@ impl RunningNet {
         let _runtime = self.shared.runtime.enter();
         match ActorRuntime::spawn_instant(None, NetSupervisor, Arc::clone(&self.shared)) {
             Ok((actor, _)) => *supervisor = Some(actor),
-            Err(error) => tracing::error!(%error, "the supervisor of connections did not start"),
+            Err(error) => tracing::error!(%error, "failed to start the network supervisor"),
         }
     }
 
-    /// The set of peers changed.
+    /// Notifies the supervisor that peers were added or removed.
     pub(super) fn peers_changed(&self) {
         if let Some(supervisor) = &*self.supervisor.lock() {
-            // A supervisor that has ended has closed everything already.
+            // A supervisor that has stopped has already closed everything.
             let _ = supervisor.send_message(NetSupervisorMessage::Peers);
         }
     }
 
-    /// Closes in good order, within `grace`.
+    /// Closes all connections gracefully, waiting at most `grace`.
     pub(super) async fn close(&self, grace: Duration) {
         let supervisor = self.supervisor.lock().clone();
         if let Some(supervisor) = supervisor {
-            // One that is gone has closed everything already.
+            // A supervisor that has stopped has already closed everything.
             let _ = supervisor.send_message(NetSupervisorMessage::Close);
             let idle = {
                 let _timers = self.shared.runtime.enter();
                 tokio::time::timeout(grace, self.drained())
             };
             if idle.await.is_err() {
-                tracing::warn!("connections were closed before all was sent");
+                tracing::warn!(
+                    "the grace period expired; closing connections with unsent messages"
+                );
             }
         }
         self.stop();
@@ -161,8 +159,7 @@ impl RunningNet {
         if let Some(supervisor) = self.supervisor.lock().take() {
             supervisor.stop(None);
         }
-        // The receivers hold handles of this component: without this, neither would ever be
-        // dropped.
+        // Receivers hold this component's handle: break the reference cycle.
         *self.shared.inbounds.lock() = Default::default();
     }
 }

@@ -1,4 +1,4 @@
-//! What the handle, the actors and the tasks of this component share.
+//! The state shared by the network component's handle, actors and tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -30,44 +30,36 @@ use crate::net::transport::BoundEndpoints;
 use crate::net::{Peer, PeerStatus, PeerTable, SendError};
 use crate::wire::hello::HelloMessage;
 
-/// The peers, by node.
 pub(super) type PeerSlots = BTreeMap<NodeId, Arc<PeerSlot>>;
 
-/// The state of the component.
 pub(super) struct NetShared {
-    /// What this node says of itself.
+    /// This node's own hello.
     pub hello: HelloMessage,
-    /// Settings.
     pub options: NetOptions,
-    /// Where it listens.
+    /// The bound address.
     pub addr: SocketAddr,
-    /// By [`Plane`].
+    /// Indexed by [`Plane`].
     pub endpoints: [Endpoint; 2],
-    /// Runs the data plane.
     pub hub: Arc<DataHub>,
-    /// Hellos that wait for their data connection.
     pub pairs: PendingPairs,
-    /// How to dial and to accept.
     pub tls_identity: TlsIdentity,
-    /// The runtime of the control plane.
+    /// The control runtime.
     pub runtime: Handle,
-    /// The peers; replaced as a whole, so that a look-up takes no lock.
+    /// The peers. The map is replaced as a whole, so that lookups are lock-free.
     slots: ArcSwap<PeerSlots>,
-    /// The nodes that were peers. Locked while the peers change and while a connection is admitted,
-    /// so that a removed peer cannot connect in between.
+    /// Former peers. The lock is held while the peer set changes and while a link is installed, so
+    /// that a removed peer cannot connect in between.
     removed: Mutex<BTreeSet<NodeId>>,
-    /// The peers that said, when they last ended a connection, that this node was removed.
+    /// The peers that closed their last connection because this node was removed.
     told_removed: Mutex<BTreeSet<NodeId>>,
-    /// What the others see of the peers.
+    /// The peer status that is published to other components.
     pub table: watch::Sender<Arc<PeerTable>>,
-    /// The receivers of the services.
     pub inbounds: Mutex<ServiceReceivers>,
-    /// Limits how often refusals are logged.
     pub refusals_logged: Mutex<LogThrottle>,
     links: AtomicU64,
 }
 
-/// What is needed to make a [`NetShared`].
+/// The arguments of [`NetShared::new`].
 pub(super) struct NetParts {
     pub hello: HelloMessage,
     pub options: NetOptions,
@@ -77,7 +69,7 @@ pub(super) struct NetParts {
 }
 
 impl NetShared {
-    /// All peers down.
+    /// All peers are initially down.
     pub(super) fn new(parts: NetParts) -> Self {
         let NetParts { hello, options, bound, runtime, peers } = parts;
         let BoundEndpoints { addr, endpoints, hub, tls_identity } = bound;
@@ -102,42 +94,38 @@ impl NetShared {
         shared
     }
 
-    /// This node.
     pub(super) fn me(&self) -> NodeId {
         self.hello.node
     }
 
-    /// The cluster.
     pub(super) fn cluster(&self) -> ClusterId {
         self.hello.cluster
     }
 
-    /// The endpoint of a plane.
     pub(super) fn endpoint(&self, plane: Plane) -> &Endpoint {
         &self.endpoints[plane as usize]
     }
 
-    /// A number for a new connection, larger than those before.
+    /// Allocates a link id that is greater than all previous ones.
     pub(super) fn next_link(&self) -> u64 {
         self.links.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// The peers.
     pub(super) fn slots(&self) -> Arc<PeerSlots> {
         self.slots.load_full()
     }
 
-    /// A peer.
     pub(super) fn slot(&self, node: NodeId) -> Option<Arc<PeerSlot>> {
         self.slots.load().get(&node).cloned()
     }
 
-    /// Whether this is the peer's present slot, not that of an earlier peer with the same id.
+    /// Whether this is the peer's current slot, rather than that of an earlier peer with the same
+    /// id.
     pub(super) fn is_current(&self, slot: &Arc<PeerSlot>) -> bool {
         self.slots.load().get(&slot.node).is_some_and(|current| Arc::ptr_eq(current, slot))
     }
 
-    /// The live connection to a node.
+    /// The open link to a node.
     pub(super) fn link(&self, node: NodeId) -> Result<Arc<PeerLink>, SendError> {
         let link = self.slots.load().get(&node).and_then(|slot| slot.link.load_full());
         link.ok_or_else(|| SendError::Down(node, self.why_down(node)))
@@ -145,20 +133,20 @@ impl NetShared {
 
     fn why_down(&self, node: NodeId) -> String {
         if node == self.me() {
-            return "it is this node itself".to_owned();
+            return "a node has no connection to itself".to_owned();
         }
         if let Some(status) = self.table.borrow().get(&node) {
             let error = status.last_error.clone();
-            return error.unwrap_or_else(|| "there was no connection to it yet".to_owned());
+            return error.unwrap_or_else(|| "no connection has been established yet".to_owned());
         }
         match self.removed.lock().contains(&node) {
             true => "it was removed from the cluster".to_owned(),
-            false => "it is no member of the cluster that this node knows".to_owned(),
+            false => "it is not a cluster member known to this node".to_owned(),
         }
     }
 
-    /// Replaces the set of peers; entries of this node are ignored. Tells the peers' actors what
-    /// changed. Returns whether peers were added or removed.
+    /// Replaces the set of peers, ignoring this node's own entry, and notifies the peers' actors of
+    /// changes. Returns whether any peer was added or removed.
     pub(super) fn set_peers(&self, specs: Vec<PeerSpec>) -> bool {
         let wanted: BTreeMap<NodeId, PeerSpec> = specs
             .into_iter()
@@ -201,7 +189,6 @@ impl NetShared {
         changed
     }
 
-    /// What is known of a node.
     pub(super) fn standing(&self, node: NodeId) -> PeerStanding {
         match self.slot(node) {
             Some(slot) => PeerStanding::Known(slot.known()),
@@ -210,7 +197,7 @@ impl NetShared {
         }
     }
 
-    /// The peer that listens at this address.
+    /// The peer that listens on this address.
     pub(super) fn peer_at(&self, addr: SocketAddr) -> Option<NodeId> {
         let slots = self.slots.load();
         slots.values().find(|slot| *slot.addr.lock() == addr).map(|slot| slot.node)
@@ -223,15 +210,15 @@ impl NetShared {
         }
     }
 
-    /// Makes `link` the connection to its peer. Fails, with the reason, if the peer was removed or
-    /// lost its key since the hello.
+    /// Installs `link` as the connection to its peer. Fails if the peer was removed or its key was
+    /// revoked since the handshake.
     pub(super) fn set_up(&self, slot: &Arc<PeerSlot>, link: &Arc<PeerLink>) -> Result<(), String> {
         let _unchanged = self.removed.lock();
         if !self.is_current(slot) {
             return Err(removed_text(slot.node));
         }
         if !slot.allows(&link.shown(), self.tls_identity.generation()) {
-            return Err(format!("the key of {} was revoked meanwhile", slot.node));
+            return Err(format!("the key of {} was revoked during the handshake", slot.node));
         }
         slot.set_link(link);
         let Peer { node, .. } = link.peer;
@@ -245,7 +232,7 @@ impl NetShared {
         Ok(())
     }
 
-    /// Notes that the connection to a peer is gone. Does nothing when it was down before.
+    /// Records that the link to a peer has closed. Does nothing if the peer was already down.
     pub(super) fn set_down(&self, slot: &Arc<PeerSlot>, why: &str) {
         if let Some(link) = slot.clear_link() {
             self.hear_end(slot.node, link.cause());
@@ -265,7 +252,7 @@ impl NetShared {
         });
     }
 
-    /// Notes why there is no connection to a peer. Returns whether the reason is a new one.
+    /// Records why a peer is not connected. Returns whether the reason has changed.
     pub(super) fn note(&self, node: NodeId, why: &str) -> bool {
         self.table.send_if_modified(|table| {
             let news = |status: &&PeerStatus| status.last_error.as_deref() != Some(why);
@@ -287,19 +274,19 @@ impl NetShared {
         });
     }
 
-    /// Notes whether the peer ended the connection because this node was removed.
+    /// Records whether the peer closed the connection because this node was removed.
     pub(super) fn hear_end(&self, node: NodeId, cause: Option<&ConnectionError>) {
         if cause.is_some_and(says_removed) && self.slot(node).is_some() {
             self.told_removed.lock().insert(node);
         }
     }
 
-    /// Whether a peer says that this node was removed.
+    /// Whether any peer reports that this node was removed.
     pub(super) fn was_removed(&self) -> bool {
         !self.told_removed.lock().is_empty()
     }
 
-    /// Updates round trip times and gauges, without waking those who watch the peers.
+    /// Updates round-trip times and gauges, without waking the watchers of the peer table.
     pub(super) fn refresh(&self) {
         let slots = self.slots.load_full();
         let links: Vec<_> = slots.values().filter_map(|slot| slot.link.load_full()).collect();

@@ -1,5 +1,5 @@
-//! What is known of one peer outside its actor: where it listens, the keys that it may show, and
-//! the live connection to it.
+//! The entries of the peer table: a peer's address, registered keys and open link. They are
+//! accessible without going through the peer's actor.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,43 +18,36 @@ use crate::net::metrics;
 use crate::net::peer_message::PeerMsg;
 use crate::wire::members::KeyHash;
 
-/// Another node of the cluster.
+/// The address and keys of another node in the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerSpec {
-    /// Which.
     pub node: NodeId,
-    /// Where it listens.
     pub addr: SocketAddr,
-    /// The public keys that it may show; empty for any that a certificate of the cluster with its
-    /// name has.
+    /// The registered public keys. If there are none, any certificate that the cluster's CA issued
+    /// to this node is accepted.
     pub keys: Vec<KeyHash>,
 }
 
 impl PeerSpec {
-    /// A peer that may show any certificate of the cluster that names it.
+    /// Creates a peer without registered keys.
     pub fn new(node: NodeId, addr: SocketAddr) -> Self {
         Self { node, addr, keys: Vec::new() }
     }
 }
 
-/// A peer.
 pub(super) struct PeerSlot {
-    /// Which.
     pub node: NodeId,
-    /// Where it listens.
     pub addr: Mutex<SocketAddr>,
-    /// The keys that it may show.
+    /// The registered public keys.
     keys: Mutex<Vec<KeyHash>>,
-    /// The live connection.
     pub link: ArcSwapOption<PeerLink>,
-    /// Its newest incarnation seen.
+    /// The highest incarnation seen so far.
     seen: AtomicU64,
-    /// Its actor, while the component is open.
+    /// The peer's actor, while the network component is open.
     pub actor: Mutex<Option<ActorRef<PeerMsg>>>,
 }
 
 impl PeerSlot {
-    /// A peer without a connection.
     pub(super) fn new(spec: &PeerSpec) -> Arc<Self> {
         Arc::new(Self {
             node: spec.node,
@@ -66,25 +59,24 @@ impl PeerSlot {
         })
     }
 
-    /// What the hello is compared with.
+    /// The state that the peer's hello is validated against.
     pub(super) fn known(&self) -> KnownPeer {
         let seen = Incarnation(self.seen.load(Ordering::Acquire));
         KnownPeer { seen, keys: self.keys.lock().clone() }
     }
 
-    /// Whether the peer may show this certificate to a node whose own is of generation `ours`.
+    /// Whether to accept this certificate from the peer, given this node's own generation.
     pub(super) fn allows(&self, shown: &ShownStamp, ours: u64) -> bool {
         shown.is_allowed(&self.keys.lock(), ours)
     }
 
-    /// Makes `link` the connection to the peer.
     pub(super) fn set_link(&self, link: &Arc<PeerLink>) {
         self.seen.fetch_max(link.peer.incarnation.0, Ordering::AcqRel);
         self.link.store(Some(Arc::clone(link)));
         metrics::peer_is_up(self.node, true);
     }
 
-    /// Removes the connection, and returns it if there was one.
+    /// Removes and returns the link, if there is one.
     pub(super) fn clear_link(&self) -> Option<Arc<PeerLink>> {
         let link = self.link.swap(None)?;
         metrics::peer_is_up(self.node, false);
@@ -98,25 +90,25 @@ impl PeerSlot {
         }
     }
 
-    /// Changes where the peer listens. Returns whether the address is a new one.
+    /// Sets the peer's address. Returns whether it changed.
     pub(super) fn move_to(&self, addr: SocketAddr) -> bool {
         std::mem::replace(&mut *self.addr.lock(), addr) != addr
     }
 
-    /// Changes the keys. Ends the connection at once if its key is not allowed any more, and
-    /// returns that reason.
+    /// Replaces the registered keys. If the link's key is no longer allowed, closes the link
+    /// immediately and returns the reason.
     pub(super) fn set_keys(&self, keys: &[KeyHash], ours: u64) -> Option<String> {
         *self.keys.lock() = keys.to_vec();
         let link = self.link.load_full()?;
         if link.shown().is_allowed(keys, ours) {
             return None;
         }
-        let why = format!("the key that {} showed is not registered for it any more", self.node);
+        let why = format!("the key that {} presented is no longer registered", self.node);
         self.cut(CloseCode::Revoked, &why);
         Some(why)
     }
 
-    /// Ends the connection at once: what is queued is dropped, requests under way fail.
+    /// Closes the link immediately. Queued messages are dropped, and requests in flight fail.
     pub(super) fn cut(&self, code: CloseCode, why: &str) {
         if let Some(link) = self.clear_link() {
             link.close(&ProtocolFault { code, why: why.to_owned() });

@@ -1,5 +1,5 @@
-//! The tasks of a connection: one that writes and one that reads per service, and those that take
-//! datagrams and bulk streams. They end with the connection.
+//! The tasks of a connection: a writer and a reader per service, and those that receive datagrams
+//! and bulk streams. They exit when the connection closes.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -18,33 +18,32 @@ use crate::net::reply_body::{BodyFeed, ReplyBody};
 use crate::net::{BulkStream, Inbound, Reply, RequestError, ServiceId};
 use crate::wire::MalformedMessage;
 
-/// Longest head of a bulk stream, in bytes. It names what is transferred; at most 256 are in
-/// memory.
+/// The maximum size of a bulk stream's head, which identifies what is transferred. At most 256
+/// heads per peer are in memory.
 pub(super) const MAX_BULK_HEAD: usize = 64 << 10;
 /// How long a peer may take to send the head of a bulk stream it opened.
 const BULK_HEAD_TIMEOUT: Duration = Duration::from_secs(10);
-/// Pieces taken out of a stream at once.
+/// The maximum number of chunks per read from a stream.
 const PIECES: usize = 32;
 
-/// The receivers of the services, by [`ServiceId::index`].
+/// The receivers of the services, indexed by [`ServiceId::index`].
 pub(super) type ServiceReceivers = [Option<Arc<dyn Inbound>>; ServiceId::ALL.len()];
 
-/// How a task of a connection ended without a fault.
+/// The outcome of a connection task that finished without a fault.
 pub(super) enum TaskEnd {
     /// The peer has opened the stream of a service.
     Opened(RecvStream),
     /// The peer has opened a bulk stream.
     Bulk((SendStream, RecvStream)),
-    /// The connection has ended.
+    /// The connection has closed.
     Closed(ConnectionError),
-    /// All that was queued for one service was taken by the peer.
+    /// The peer has received everything that was queued for one service.
     Drained,
-    /// Anything else.
+    /// The task finished, and no action is needed.
     Other,
 }
 
-/// Writes what is queued for a service, all there is at a time. The stream is opened with the
-/// first frame.
+/// Writes a service's queued frames in batches. The stream is opened for the first frame.
 pub(super) async fn write(link: &PeerLink, service: ServiceId) -> Result<TaskEnd, ProtocolFault> {
     let outbox = &link.lane(service).outbox;
     let mut batch = Vec::new();
@@ -66,7 +65,7 @@ pub(super) async fn write(link: &PeerLink, service: ServiceId) -> Result<TaskEnd
         };
         match stream.write_all_chunks(&mut batch).await {
             Ok(()) => {}
-            Err(WriteError::Stopped(_)) => return Err(broken("it stopped a service's stream")),
+            Err(WriteError::Stopped(_)) => return Err(broken("the peer stopped a service stream")),
             Err(_) => return Ok(TaskEnd::Other),
         }
         batch.clear();
@@ -81,7 +80,7 @@ pub(super) async fn write(link: &PeerLink, service: ServiceId) -> Result<TaskEnd
     Ok(TaskEnd::Drained)
 }
 
-/// Reads a stream of the peer and hands its frames on.
+/// Reads a service stream from the peer and delivers its frames.
 pub(super) async fn read(
     link: &Arc<PeerLink>,
     plane: Plane,
@@ -91,19 +90,21 @@ pub(super) async fn read(
     let mut service = [0];
     match stream.read_exact(&mut service).await {
         Ok(()) => {}
-        Err(ReadExactError::FinishedEarly(_)) => return Err(broken("it opened an empty stream")),
+        Err(ReadExactError::FinishedEarly(_)) => {
+            return Err(broken("the peer opened an empty stream"));
+        }
         Err(ReadExactError::ReadError(error)) => return read_failed(&error),
     }
     let (service, inbound) = served(inbounds, service[0])?;
     if service.plane() != plane {
         return Err(broken(&format!(
-            "it sent {} on the {} connection",
+            "the peer opened a stream for {} on the {} connection",
             service.name(),
             plane.name()
         )));
     }
     if link.lane(service).reading.swap(true, Ordering::AcqRel) {
-        return Err(broken("it opened a second stream for a service"));
+        return Err(broken("the peer opened a second stream for one service"));
     }
     let mut decoder = FrameDecoder::new();
     let mut feed: Option<BodyFeed> = None;
@@ -112,7 +113,7 @@ pub(super) async fn read(
         let count = match stream.read_chunks(&mut pieces).await {
             Ok(Some(count)) => count,
             Ok(None) if decoder.is_between_frames() => return Ok(TaskEnd::Other),
-            Ok(None) => return Err(broken("it ended a stream within a frame")),
+            Ok(None) => return Err(broken("the peer ended a stream in the middle of a frame")),
             Err(error) => return read_failed(&error),
         };
         for piece in &mut pieces[..count] {
@@ -127,12 +128,12 @@ pub(super) async fn read(
                 feed = deliver(link, service, inbound, frame)?;
             }
         }
-        // A peer that sends without pause must not occupy a thread.
+        // Yield, so that a peer that sends continuously cannot monopolize the thread.
         tokio::task::coop::consume_budget().await;
     }
 }
 
-/// Returns where the bytes go that follow the frame.
+/// Delivers a frame to its receiver or requester. Returns the feed if its body is streamed.
 fn deliver(
     link: &Arc<PeerLink>,
     service: ServiceId,
@@ -169,7 +170,7 @@ pub(super) async fn read_datagrams(
 ) -> Result<TaskEnd, ProtocolFault> {
     while let Ok(bytes) = link.conn(Plane::Control).read_datagram().await {
         let Some((service, bytes)) = bytes.split_first() else {
-            return Err(broken("it sent an empty datagram"));
+            return Err(broken("the peer sent an empty datagram"));
         };
         let (_, inbound) = served(inbounds, *service)?;
         inbound.datagram(link.peer, bytes)?;
@@ -178,7 +179,7 @@ pub(super) async fn read_datagrams(
     Ok(TaskEnd::Other)
 }
 
-/// Reads the head of a bulk stream and hands the stream on.
+/// Reads the head of a bulk stream, and passes the stream to its service.
 pub(super) async fn accept_bulk(
     link: &PeerLink,
     inbounds: &ServiceReceivers,
@@ -189,14 +190,16 @@ pub(super) async fn accept_bulk(
         Ok(Ok(Some(read))) => read,
         Ok(Ok(None)) => return Ok(TaskEnd::Other),
         Ok(Err(fault)) => return Err(fault),
-        Err(_) => return Err(broken("it opened a bulk stream and did not say for what")),
+        Err(_) => {
+            return Err(broken("the peer opened a bulk stream but did not send its head in time"));
+        }
     };
     let (_, inbound) = served(inbounds, service)?;
     inbound.bulk(link.peer, &head, BulkStream { send, recv })?;
     Ok(TaskEnd::Other)
 }
 
-/// The service and the head; `None` when the peer gave the stream up.
+/// Reads the service id and the head. Returns `None` if the peer abandoned the stream.
 async fn read_bulk_head(recv: &mut RecvStream) -> Result<Option<(u8, Vec<u8>)>, ProtocolFault> {
     let mut start = [0; 5];
     if recv.read_exact(&mut start).await.is_err() {
@@ -205,13 +208,13 @@ async fn read_bulk_head(recv: &mut RecvStream) -> Result<Option<(u8, Vec<u8>)>, 
     let [service, len @ ..] = start;
     let len = u32::from_le_bytes(len) as usize;
     if len > MAX_BULK_HEAD {
-        return Err(broken("it sent a bulk stream's head that is too long"));
+        return Err(broken("the peer sent a bulk stream head that is too large"));
     }
     let mut head = vec![0; len];
     Ok(recv.read_exact(&mut head).await.is_ok().then_some((service, head)))
 }
 
-/// The start of a bulk stream.
+/// Encodes the prefix of a bulk stream: the service id, the head's length and the head.
 pub(super) fn bulk_start(service: ServiceId, head: &[u8]) -> Vec<u8> {
     let mut start = Vec::with_capacity(5 + head.len());
     start.push(service as u8);
@@ -227,13 +230,13 @@ fn served(
     let known = ServiceId::ALL.into_iter().find(|known| *known as u8 == service);
     known
         .and_then(|known| Some((known, inbounds[known.index()].as_ref()?)))
-        .ok_or_else(|| broken(&format!("service {service} is not served here")))
+        .ok_or_else(|| broken(&format!("service {service} is not available on this node")))
 }
 
-/// A reset stream loses messages, which is a fault of the peer; a lost connection is not.
+/// A stream reset loses messages and is a protocol violation; a lost connection is not.
 fn read_failed(error: &ReadError) -> Result<TaskEnd, ProtocolFault> {
     match error {
-        ReadError::Reset(_) => Err(broken("it reset a service's stream")),
+        ReadError::Reset(_) => Err(broken("the peer reset a service stream")),
         _ => Ok(TaskEnd::Other),
     }
 }

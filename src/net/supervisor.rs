@@ -1,12 +1,12 @@
-//! The supervisor of this component.
+//! The supervisor of the network component.
 //!
 //! | child | on failure | on shutdown |
 //! |---|---|---|
-//! | [`NetChild::Peer`]: the actor of a peer, one per peer; stopped when the peer is removed | its connection is closed, the peer is down; restarted after [`RESTART_PAUSE`] | flushes and closes its connection |
-//! | [`NetChild::Acceptor`]: the task that accepts connections | restarted after [`RESTART_PAUSE`] | aborted |
+//! | [`NetChild::Peer`]: one actor per peer, stopped when the peer is removed | its link closes and the peer is down; restarted after [`RESTART_DELAY`] | flushes and closes its link |
+//! | [`NetChild::Acceptor`]: the task that accepts connections | restarted after [`RESTART_DELAY`] | aborted |
 //!
-//! The tasks of a connection are watched by the connection's own loop (`serving.rs`): if one fails,
-//! the connection closes, and the peer's actor is told.
+//! A link supervises its own tasks (`serving.rs`): if one fails, the link closes and the peer's
+//! actor is notified.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,14 +26,14 @@ use crate::net::plane::Plane;
 use crate::net::shared::NetShared;
 use crate::net::slots::PeerSlot;
 
-/// Pause before a failed child starts again, so that one that fails at once does no harm.
+/// The delay before a failed child is restarted, which prevents a busy crash loop.
 const RESTART_PAUSE: Duration = Duration::from_millis(100);
-/// How often round trip times and gauges are brought up to date.
+/// How often round-trip times and gauges are updated.
 const REFRESH: Duration = Duration::from_secs(1);
-/// Most handshakes at a time, also of nodes that are refused later: each costs a signature.
+/// The maximum number of concurrent incoming handshakes per plane. Each costs a signature, even if
+/// the node is then rejected.
 const MAX_HANDSHAKES: usize = 64;
 
-/// What is supervised.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum NetChild {
     /// The actor of a peer.
@@ -42,24 +42,20 @@ pub(super) enum NetChild {
     Acceptor,
 }
 
-/// What the supervisor is told.
 pub(super) enum NetSupervisorMessage {
-    /// Start a child (again).
+    /// Start or restart a child.
     Start(NetChild),
-    /// A child failed.
     Failed(NetChild, String),
-    /// Peers came or went.
+    /// Peers were added or removed.
     Peers,
-    /// Time to refresh.
+    /// Update round-trip times and gauges.
     Refresh,
     /// Close all connections, and accept no more.
     Close,
 }
 
-/// The actor.
 pub(super) struct NetSupervisor;
 
-/// Its state.
 pub(super) struct NetSupervisorState {
     shared: Arc<NetShared>,
     peers: HashMap<ActorId, Arc<PeerSlot>>,
@@ -100,7 +96,7 @@ impl Actor for NetSupervisor {
             NetSupervisorMessage::Peers => state.peers_changed(&myself).await?,
             NetSupervisorMessage::Start(child) => state.start(&myself, child).await?,
             NetSupervisorMessage::Failed(child, why) => {
-                tracing::error!(?child, why, "a part of the network failed and is restarted");
+                tracing::error!(?child, why, "a network task failed; restarting it");
                 myself.send_after(RESTART_PAUSE, move || NetSupervisorMessage::Start(child));
             }
             NetSupervisorMessage::Refresh => state.shared.refresh(),
@@ -117,10 +113,12 @@ impl Actor for NetSupervisor {
     ) -> Result<(), ActorProcessingErr> {
         let (id, why) = match event {
             SupervisionEvent::ActorFailed(cell, error) => (cell.get_id(), error.to_string()),
-            SupervisionEvent::ActorTerminated(cell, ..) => (cell.get_id(), "it ended".to_owned()),
+            SupervisionEvent::ActorTerminated(cell, ..) => {
+                (cell.get_id(), "the actor terminated".to_owned())
+            }
             _ => return Ok(()),
         };
-        // An actor that was stopped on purpose was removed from the table before.
+        // An actor that was stopped deliberately has already been removed from the table.
         if let Some(slot) = state.peers.remove(&id) {
             slot.actor.lock().take();
             myself.send_message(NetSupervisorMessage::Failed(NetChild::Peer(slot.node), why))?;
@@ -144,7 +142,7 @@ impl NetSupervisorState {
         }
     }
 
-    /// Stops the actors of peers that went, and starts those of new ones.
+    /// Stops the actors of removed peers, and starts actors for new ones.
     async fn peers_changed(
         &mut self,
         myself: &ActorRef<NetSupervisorMessage>,
@@ -163,7 +161,7 @@ impl NetSupervisorState {
         Ok(())
     }
 
-    /// Starts the actor of a peer, unless there is one or the peer is gone.
+    /// Starts a peer's actor, unless it is already running or the peer was removed.
     async fn start_peer(
         &mut self,
         myself: &ActorRef<NetSupervisorMessage>,
@@ -185,7 +183,7 @@ impl NetSupervisorState {
         let task = self.shared.runtime.spawn(futures_util::future::join_all(planes));
         self.accepting = Some(task.abort_handle());
         self.shared.runtime.spawn(async move {
-            // Otherwise it was aborted, or the endpoint closed.
+            // Only a panic is a failure; otherwise the task was aborted or the endpoint closed.
             if let Err(error) = task.await
                 && error.is_panic()
             {
@@ -219,8 +217,8 @@ impl Drop for NetSupervisorState {
     }
 }
 
-/// Accepts connections until the endpoint closes. Those beyond [`MAX_HANDSHAKES`] are refused at
-/// once: the dialer tries again.
+/// Accepts connections until the endpoint closes. Those beyond [`MAX_HANDSHAKES`] are rejected
+/// immediately, and the dialer retries.
 async fn accept_all(shared: Arc<NetShared>, plane: Plane) {
     let permits = Arc::new(Semaphore::new(MAX_HANDSHAKES));
     while let Some(incoming) = shared.endpoint(plane).accept().await {
@@ -254,7 +252,7 @@ async fn welcome(shared: &NetShared, plane: Plane, incoming: Incoming) {
                 None => {
                     if let Some(withheld) = shared.refusals_logged.lock().pass(Instant::now()) {
                         let why = rejected.why;
-                        tracing::warn!(%from, why, withheld, "a connection was refused");
+                        tracing::warn!(%from, why, withheld, "rejected an incoming connection");
                     }
                 }
             }

@@ -1,6 +1,6 @@
-//! TLS: both sides show a certificate of the cluster's authority, and accept no other. The dialer
-//! also checks that the certificate names the node that it dialed. The hello checks what TLS
-//! cannot: whether the other end is the node that it says.
+//! Mutual TLS: both nodes present a certificate from the cluster's CA and accept no other. The
+//! dialer also verifies that the certificate names the node that it dialed. The hello then checks
+//! what TLS cannot: that the peer is the node that it claims to be.
 
 use std::sync::Arc;
 
@@ -15,22 +15,19 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use crate::net::identity::NodeIdentity;
 use crate::net::identity_error::IdentityError;
 
-/// Tells our connections from those of any other program that speaks QUIC.
+/// Distinguishes faasm connections from those of other QUIC applications.
 const ALPN: &[u8] = b"faasm-net";
-/// The same, for connections that only prove a new key (see `renew.rs`).
+/// The protocol name of connections that only prove a new key (see `renew.rs`).
 pub(super) const ALPN_RENEW: &[u8] = b"faasm-renew";
 
-/// The configurations of an endpoint.
+/// The TLS configurations of an endpoint.
 pub(super) struct TlsConfigs {
-    /// To dial.
     pub dial: Arc<QuicClientConfig>,
-    /// To prove a new key.
+    /// For connections that prove a new key.
     pub renew: Arc<QuicClientConfig>,
-    /// To accept.
     pub server: Arc<QuicServerConfig>,
 }
 
-/// The configurations for this identity.
 pub(super) fn configs(identity: &NodeIdentity) -> Result<TlsConfigs, IdentityError> {
     let roots = Arc::new(roots(identity)?);
     Ok(TlsConfigs {
@@ -47,14 +44,14 @@ fn client(
 ) -> Result<QuicClientConfig, IdentityError> {
     let mut tls = rustls::ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(|error| unusable("TLS 1.3", error))?
+        .map_err(|error| unusable("TLS 1.3 configuration", error))?
         .with_root_certificates(roots)
         .with_client_auth_cert(chain(identity)?, key(identity)?)
-        .map_err(|error| unusable("the node's certificate", error))?;
+        .map_err(|error| unusable("node certificate", error))?;
     tls.alpn_protocols = vec![alpn.to_vec()];
     // No resumption: every connection proves both identities.
     tls.resumption = Resumption::disabled();
-    QuicClientConfig::try_from(tls).map_err(|error| unusable("TLS 1.3", error))
+    QuicClientConfig::try_from(tls).map_err(|error| unusable("TLS 1.3 configuration", error))
 }
 
 fn server(
@@ -63,16 +60,16 @@ fn server(
 ) -> Result<QuicServerConfig, IdentityError> {
     let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider())
         .build()
-        .map_err(|error| unusable("the authority's certificate", error))?;
+        .map_err(|error| unusable("CA certificate", error))?;
     let mut tls = rustls::ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(|error| unusable("TLS 1.3", error))?
+        .map_err(|error| unusable("TLS 1.3 configuration", error))?
         .with_client_cert_verifier(verifier)
         .with_single_cert(chain(identity)?, key(identity)?)
-        .map_err(|error| unusable("the node's certificate", error))?;
+        .map_err(|error| unusable("node certificate", error))?;
     tls.alpn_protocols = vec![ALPN.to_vec(), ALPN_RENEW.to_vec()];
     tls.send_tls13_tickets = 0;
-    QuicServerConfig::try_from(tls).map_err(|error| unusable("TLS 1.3", error))
+    QuicServerConfig::try_from(tls).map_err(|error| unusable("TLS 1.3 configuration", error))
 }
 
 fn provider() -> Arc<CryptoProvider> {
@@ -81,20 +78,20 @@ fn provider() -> Arc<CryptoProvider> {
 
 fn roots(identity: &NodeIdentity) -> Result<RootCertStore, IdentityError> {
     let mut roots = RootCertStore::empty();
-    for der in certificates("the authority's certificate", &identity.ca_pem)? {
-        roots.add(der).map_err(|error| unusable("the authority's certificate", error))?;
+    for der in certificates("CA certificate", &identity.ca_pem)? {
+        roots.add(der).map_err(|error| unusable("CA certificate", error))?;
     }
     Ok(roots)
 }
 
 fn chain(identity: &NodeIdentity) -> Result<Vec<CertificateDer<'static>>, IdentityError> {
-    certificates("the node's certificate", &identity.cert_pem)
+    certificates("node certificate", &identity.cert_pem)
 }
 
-/// The private key, in the form that TLS takes.
+/// Parses the node's private key.
 pub(super) fn key(identity: &NodeIdentity) -> Result<PrivateKeyDer<'static>, IdentityError> {
     PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes())
-        .map_err(|error| unusable("the node's key", error))
+        .map_err(|error| unusable("node key", error))
 }
 
 fn certificates(

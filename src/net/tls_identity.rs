@@ -1,4 +1,5 @@
-//! The identity with which this node dials and accepts. It can be replaced while connections live.
+//! The TLS identity with which this node dials and accepts connections. It can be replaced while
+//! connections are open.
 
 use std::sync::Arc;
 
@@ -13,20 +14,20 @@ use crate::net::identity_error::IdentityError;
 use crate::net::plane::Plane;
 use crate::net::tls;
 
-/// Most incoming connections that wait for their handshake.
+/// The maximum number of incoming connections that wait for their handshake.
 const MAX_INCOMING: usize = 256;
 
-/// How connections begin with one identity.
+/// The client configurations for one identity.
 struct CurrentIdentity {
-    /// To dial a peer, by [`Plane`].
+    /// Indexed by [`Plane`].
     dial: [ClientConfig; 2],
-    /// To prove a new key to a peer that there is a connection to.
+    /// For proving a new key to a connected peer.
     renew: ClientConfig,
     /// The generation of the certificate.
     generation: u64,
 }
 
-/// How to accept, and whether to.
+/// The server configurations, and whether connections are accepted.
 struct ConnectionEntrance {
     config: [ServerConfig; 2],
     open: bool,
@@ -49,7 +50,7 @@ pub(super) struct TlsIdentity {
 }
 
 impl TlsIdentity {
-    /// An identity that does not accept connections yet.
+    /// Connections are not accepted until [`Self::open`] is called.
     pub(super) fn new(
         identity: NodeIdentity,
         transport: [Arc<TransportConfig>; 2],
@@ -63,21 +64,21 @@ impl TlsIdentity {
         })
     }
 
-    /// Accepts connections from now on.
+    /// Starts accepting connections.
     pub(super) fn open(&self, endpoints: &[Endpoint; 2]) {
         let mut entrance = self.entrance.lock();
         entrance.open = true;
         entrance.apply(endpoints);
     }
 
-    /// Accepts no connections any more.
+    /// Stops accepting connections.
     pub(super) fn close(&self, endpoints: &[Endpoint; 2]) {
         let mut entrance = self.entrance.lock();
         entrance.open = false;
         entrance.apply(endpoints);
     }
 
-    /// Connections that begin from now on show this identity.
+    /// Replaces the identity for new connections.
     pub(super) fn replace(
         &self,
         identity: NodeIdentity,
@@ -92,12 +93,10 @@ impl TlsIdentity {
         Ok(())
     }
 
-    /// How to dial a peer.
     pub(super) fn dial(&self, plane: Plane) -> ClientConfig {
         self.current.load().dial[plane as usize].clone()
     }
 
-    /// How to prove a new key.
     pub(super) fn renew(&self) -> ClientConfig {
         self.current.load().renew.clone()
     }
@@ -107,7 +106,7 @@ impl TlsIdentity {
         self.current.load().generation
     }
 
-    /// The identity, as it changes.
+    /// Watches the identity.
     pub(super) fn identity(&self) -> watch::Receiver<Arc<NodeIdentity>> {
         self.identity.subscribe()
     }
@@ -130,7 +129,6 @@ fn prepare(
     Ok((current, transport.each_ref().map(|transport| server(Arc::clone(&tls.server), transport))))
 }
 
-/// How to accept.
 fn server(crypto: Arc<QuicServerConfig>, transport: &Arc<TransportConfig>) -> ServerConfig {
     let mut server = ServerConfig::with_crypto(crypto);
     // Migration is off: a node whose address changes has restarted.

@@ -21,44 +21,45 @@ use crate::net::port::{self, SortingSocket};
 use crate::net::tls_identity::TlsIdentity;
 use crate::net::{ServiceId, tls};
 
-/// Largest packet. Loopback and jumbo frames carry it, and segmentation offload stays possible;
-/// the packets of a connection begin at 1,200 bytes and grow as the path proves to carry them.
+/// The maximum packet size. It fits loopback and jumbo frames, and still allows segmentation
+/// offload. A connection starts at 1,200 bytes and grows by path MTU discovery.
 const MAX_PACKET: u16 = 6_500;
-/// Most bulk streams that a peer may have open at once, and its hello's.
+/// The maximum number of bidirectional streams that a peer may open on the data connection: its
+/// bulk streams and the handshake's stream.
 const BULK_STREAMS: u32 = 256;
-/// Bytes that a peer may send on one stream before they are read here: the bandwidth of a fast
-/// network times the pause of a slow reader.
+/// The receive window of one stream: the bandwidth of a fast network times the pause of a slow
+/// reader.
 const STREAM_WINDOW: u32 = 4 << 20;
-/// The same for all of its streams, which bounds the memory that a peer can take here.
+/// The window of a whole connection, which bounds the memory that a peer can occupy on this node.
 const WINDOW: u32 = 16 << 20;
-/// Round trip assumed before the first is measured. Within a cluster it is far below: a lost first
-/// packet is sent again soon.
+/// The round-trip time assumed before the first measurement. It is far above that of a cluster, but
+/// low enough that a lost first packet is retransmitted soon.
 const INITIAL_RTT: Duration = Duration::from_millis(50);
-/// Bytes under way before the first acknowledgement. Far more than quinn's default: a cluster's
-/// network carries it, and a connection that is closed while its window is full (with the default,
-/// two probes of the packet size fill it) never gets its reason across, as quinn holds it back.
+/// The initial congestion window, far larger than quinn's default. A cluster network can carry it,
+/// and quinn never sends the close reason of a connection whose window is full; two MTU probes fill
+/// the default window.
 const INITIAL_WINDOW: u64 = 256 << 10;
-/// Packets that need no acknowledgement of their own. Fewer acknowledgements, more throughput.
+/// The number of packets received before an acknowledgement is required. Fewer acknowledgements
+/// increase throughput.
 const ACK_EVERY: u32 = 10;
-/// Bytes of datagrams held in each direction; more are dropped, which load reports survive.
+/// The datagram buffer in each direction. Excess datagrams are dropped, which load reports
+/// tolerate.
 const DATAGRAM_BUFFER: usize = 64 << 10;
-/// How many times longer the data connection may be silent. The control connection decides whether
-/// a peer lives; this only ends a pair of which one half is stuck.
+/// The data connection's idle timeout as a multiple of the control connection's. The control
+/// connection detects failed peers; this timeout only closes a link whose data connection is stuck.
 const DATA_PATIENCE: u32 = 5;
 
-/// The endpoints of a port, and their identity.
+/// The QUIC endpoints that share one port.
 pub(super) struct BoundEndpoints {
-    /// Where they listen.
     pub addr: SocketAddr,
-    /// By [`Plane`].
+    /// Indexed by [`Plane`].
     pub endpoints: [Endpoint; 2],
-    /// Runs that of the data plane.
+    /// Runs the data-plane endpoint.
     pub hub: Arc<DataHub>,
-    /// How they dial and accept.
     pub tls_identity: TlsIdentity,
 }
 
-/// Binds the port, within `runtime`. Nothing dials or accepts yet.
+/// Binds the port; must be called within `runtime`. No connections are dialed or accepted yet.
 pub(super) fn bind(
     listen: SocketAddr,
     identity: &NodeIdentity,
@@ -84,8 +85,8 @@ pub(super) fn bind(
 }
 
 fn endpoint_config(identity: &NodeIdentity, plane: Plane) -> Result<EndpointConfig, NetError> {
-    // The key follows from the private key, which outlives the process: a restarted node can tell
-    // a peer that its connection is gone, and the peer need not wait for silence to know.
+    // Derive the reset key from the private key, which outlives the process. A restarted node can
+    // then send stateless resets, and its peers need not wait for the idle timeout.
     let key = tls::key(identity)?;
     let reset = blake3::derive_key("faasm net 2026 stateless reset", key.secret_der());
     let mut config = EndpointConfig::new(Arc::new(ResetKey(reset)));
@@ -98,7 +99,7 @@ fn endpoint_config(identity: &NodeIdentity, plane: Plane) -> Result<EndpointConf
 
 fn transport(options: &NetOptions, plane: Plane) -> Result<TransportConfig, NetError> {
     let (patience, bidi_streams) = match plane {
-        // That of the hello.
+        // The only bidirectional stream is that of the hello.
         Plane::Control => (1, 1),
         Plane::Data => (DATA_PATIENCE, BULK_STREAMS),
     };
@@ -129,9 +130,9 @@ fn transport(options: &NetOptions, plane: Plane) -> Result<TransportConfig, NetE
     Ok(transport)
 }
 
-/// Connection ids that tell only their plane. quinn's default ids carry a check under a key of the
-/// process, by which a restarted node would ignore packets of its former life instead of answering
-/// them with a reset.
+/// Generates random connection ids that encode only their plane. quinn's default ids contain a
+/// checksum under a per-process key, so a restarted node would ignore packets for its previous
+/// incarnation instead of responding with a stateless reset.
 pub(super) struct RandomIds(pub Plane);
 
 impl ConnectionIdGenerator for RandomIds {
@@ -161,7 +162,7 @@ impl HmacKey for ResetKey {
     }
 
     fn verify(&self, data: &[u8], signature: &[u8]) -> Result<(), quinn::crypto::CryptoError> {
-        // Comparing as hashes takes the same time wherever they differ.
+        // Hashes are compared in constant time.
         let signature: [u8; 32] = signature.try_into().map_err(|_| quinn::crypto::CryptoError)?;
         if blake3::keyed_hash(&self.0, data) == blake3::Hash::from_bytes(signature) {
             Ok(())

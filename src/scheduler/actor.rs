@@ -1,4 +1,5 @@
-//! Sends this node's load to the other nodes, receives theirs, and notices lost nodes.
+//! The actor that periodically sends this node's load to the other nodes and forgets disconnected
+//! ones, and the receiver of their load reports.
 
 use std::sync::Arc;
 
@@ -12,10 +13,11 @@ use crate::net::{Inbound, Net, Peer, ServiceId};
 use crate::wire::MalformedMessage;
 use crate::wire::load::NodeLoad;
 
-/// The machine's CPU and memory are read every this many reports: reading them costs milliseconds.
+/// CPU and memory usage are sampled once per this many reports, because sampling takes
+/// milliseconds.
 const SYSTEM_EVERY: u64 = 10;
 
-/// Starts the actor and takes the others' datagrams.
+/// Starts the actor, and registers the receiver of load reports.
 pub(super) async fn spawn(
     scheduler: Scheduler,
     net: Net,
@@ -100,7 +102,6 @@ fn gauges(load: &NodeLoad) {
     metrics::gauge!(names::RUNNING).set(load.room.running);
 }
 
-/// Takes the others' reports.
 struct ReportReceiver(Scheduler);
 
 impl Inbound for ReportReceiver {

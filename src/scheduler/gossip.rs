@@ -1,8 +1,8 @@
-//! Decides which nodes get load reports, and when. Pure; time is passed in.
+//! Decides which nodes receive load reports, and when. It performs no I/O; the time is passed in.
 //!
-//! In a small cluster a node reports to all others each period. In a larger one it reports to a few
-//! random ones and passes on the freshest reports of the rest, so that the traffic of a node does
-//! not grow with the cluster. A node that stays idle reports less often.
+//! In a small cluster, a node reports to all others in every period. In a larger one it uses push
+//! gossip: it reports to a few random nodes and relays the freshest reports of the others, so that
+//! its traffic does not grow with the cluster. A node that stays idle reports less often.
 
 use std::time::Instant;
 
@@ -10,15 +10,15 @@ use super::views::NodeViews;
 use crate::id::NodeId;
 use crate::wire::load::{FEW_MODULES, LoadReport, MAX_RUMORS, NodeLoad};
 
-/// With at most so many other nodes, each gets a report directly.
+/// With at most this many peers, each receives a report directly.
 const SMALL: usize = 8;
-/// How many nodes get a report in a larger cluster.
+/// The number of nodes that receive a report in a larger cluster.
 const FANOUT: usize = 4;
-/// An idle node reports every so many periods: in a small cluster, and in a larger one, where
-/// others depend on what it passes on.
+/// The number of periods between an idle node's reports: in a small cluster, and in a larger one,
+/// where other nodes depend on what it relays.
 const IDLE_EVERY: (u64, u64) = (5, 2);
 
-/// When this node reported last, and its random numbers.
+/// This node's reporting schedule and random number generator.
 #[derive(Debug)]
 pub struct LoadGossip {
     periods: u64,
@@ -27,20 +27,20 @@ pub struct LoadGossip {
 }
 
 impl LoadGossip {
-    /// The state of a node that has not reported yet.
     pub fn new(me: NodeId) -> Self {
         Self { periods: me.0, was_idle: false, chance: me.0.wrapping_mul(0x9E37_79B9_7F4A_7C15) }
     }
 
-    /// A random number below `below`; 0 when there is none.
+    /// A pseudorandom number below `bound`, or 0 if `bound` is 0.
     pub fn draw(&mut self, below: usize) -> usize {
-        // Knuth's constants; the low bits are not random.
+        // A linear congruential generator with Knuth's constants. Its low bits are not random.
         let (factor, summand) = (6_364_136_223_846_793_005, 1_442_695_040_888_963_407);
         self.chance = self.chance.wrapping_mul(factor).wrapping_add(summand);
         (self.chance >> 33).checked_rem(below as u64).unwrap_or(0) as usize
     }
 
-    /// A period has passed: decides who gets which reports. `up` are the connected nodes.
+    /// Advances by one period, and returns the recipients and their report. `up` lists the
+    /// connected nodes.
     pub fn period(
         &mut self,
         mut own: NodeLoad,

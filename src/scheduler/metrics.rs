@@ -1,18 +1,24 @@
 //! Metric names of the scheduler.
 
-/// Calls that wait for a slot here.
+/// Calls queued for a run permit on this node.
 pub const QUEUED: &str = "faasm_scheduler_queued";
-/// Starts this node can take at once.
+/// Free run permits on this node.
 pub const FREE_SLOTS: &str = "faasm_scheduler_free_slots";
-/// Instances this node can still hold.
+/// Free instance permits on this node.
 pub const FREE_PLACES: &str = "faasm_scheduler_free_places";
-/// Calls that run here and do not wait.
+/// Calls on this node that are running rather than waiting.
 pub const RUNNING: &str = "faasm_scheduler_running";
 
-/// Describes the metrics to the recorder.
+/// Registers the metric descriptions.
 pub fn describe() {
-    metrics::describe_gauge!(QUEUED, "Calls that wait for a slot on this node.");
-    metrics::describe_gauge!(FREE_SLOTS, "Starts this node can take at once.");
-    metrics::describe_gauge!(FREE_PLACES, "Instances this node can still hold.");
-    metrics::describe_gauge!(RUNNING, "Calls that run on this node and do not wait.");
+    metrics::describe_gauge!(QUEUED, "Calls queued for a run permit on this node.");
+    metrics::describe_gauge!(
+        FREE_SLOTS,
+        "Free run permits: the number of calls that this node can start immediately."
+    );
+    metrics::describe_gauge!(
+        FREE_PLACES,
+        "Free instance permits: the number of additional instances that this node can hold."
+    );
+    metrics::describe_gauge!(RUNNING, "Calls on this node that are running rather than waiting.");
 }

@@ -1,11 +1,14 @@
-//! Where calls run: what this node can take, what it believes of the others, and who waits.
+//! Placement and admission control: this node's capacity, its view of the other nodes' load, and
+//! the queue of calls that wait to start.
 //!
-//! The hot path takes a place and a slot by two atomic operations. Beside it, the [`actor`]
-//! exchanges load reports with the other nodes and sends waiting starts to nodes that have room.
+//! A call needs an *instance permit*, which bounds the instances on a node, and a *run permit*,
+//! which bounds the calls that run at once. The fast path takes each with one atomic operation. In
+//! the background, the [`actor`] exchanges load reports with the other nodes and offloads queued
+//! calls to nodes with free capacity.
 //!
 //! | child of the node | on failure | on shutdown |
 //! |---|---|---|
-//! | `scheduler` actor | restarted; the books live in [`Scheduler`] and survive | stops reporting |
+//! | `scheduler` actor | restarted; the state is in [`Scheduler`] and survives | stops reporting |
 
 mod actor;
 pub mod gossip;
@@ -43,63 +46,56 @@ use pool::PermitPool;
 use queue::{QueuePosition, StartQueue};
 use views::NodeViews;
 
-/// What the component is started with.
+/// The arguments of [`Scheduler::start`].
 pub struct SchedulerSetup {
-    /// This node.
     pub me: NodeId,
-    /// Its settings.
     pub options: SchedulerOptions,
-    /// Guest workers of this node.
+    /// The number of guest workers on this node.
     pub workers: usize,
-    /// Instances this node can hold.
+    /// The maximum number of instances on this node.
     pub capacity: usize,
-    /// Connections, for load reports.
     pub net: Net,
-    /// The modules in memory here, for load reports.
+    /// Returns the tags of the modules in this node's memory, for load reports.
     pub modules: Arc<dyn Fn() -> Vec<u64> + Send + Sync>,
-    /// Whether this node may start calls now.
+    /// Returns whether this node may currently start calls.
     pub accepting: Arc<dyn Fn() -> bool + Send + Sync>,
 }
 
-/// What a scheduler without an actor needs.
+/// The arguments of [`Scheduler::new`].
 pub struct SchedulerParts {
-    /// This node.
     pub me: NodeId,
-    /// Starts under way at once.
     pub slots: usize,
-    /// Instances at once.
+    /// The number of instance permits.
     pub capacity: usize,
-    /// Starts of one user that may wait.
+    /// The maximum number of queued calls per user.
     pub queue_per_user: usize,
-    /// The modules in memory here.
+    /// Returns the tags of the modules in this node's memory.
     pub modules: Arc<dyn Fn() -> Vec<u64> + Send + Sync>,
-    /// Whether this node may start calls now.
+    /// Returns whether this node may currently start calls.
     pub accepting: Arc<dyn Fn() -> bool + Send + Sync>,
 }
 
-/// What a call needs of a node.
+/// The placement constraints of a call.
 #[derive(Debug, Clone)]
 pub struct CallNeeds {
-    /// How to choose.
     pub policy: PlacementPolicy,
-    /// The only nodes allowed; empty for all.
+    /// The nodes on which the call may run; empty means any node.
     pub pin: Vec<NodeId>,
-    /// Its module.
+    /// The call's module.
     pub wasm: BlobHash,
 }
 
-/// What a node has room for.
+/// A node's capacity for the ranks of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeRoom {
-    /// Which.
     pub node: NodeId,
-    /// Instances that it can still hold.
+    /// The number of free instance permits.
     pub free: u32,
-    /// Guests that it runs in parallel, estimated from its slots.
+    /// The number of guests that the node runs in parallel, estimated from its run permits.
     pub cores: u32,
 }
 
-/// A node has four slots for each thread that runs guests, unless its settings say otherwise.
+/// Estimates a node's guest workers, assuming the default of four run permits per worker.
 fn cores(slots: u32) -> u32 {
     (slots / 4).max(1)
 }
@@ -110,43 +106,40 @@ impl CallNeeds {
     }
 }
 
-/// The first 8 bytes of a module's hash: enough to guess where it is compiled.
+/// The first 8 bytes of a module's hash, which suffice to guess which nodes have compiled it.
 pub fn module_tag(hash: &BlobHash) -> u64 {
     let mut tag = [0; 8];
     tag.copy_from_slice(&hash.0[..8]);
     u64::from_be_bytes(tag)
 }
 
-/// Where a start is to go.
+/// Where a call starts.
 pub enum StartPlace {
-    /// Start it here, with this slot.
+    /// On this node, with this run permit.
     Here(SlotPermit),
-    /// Send it to another node.
+    /// On another node.
     There(RemotePermit),
 }
 
-/// A start that waits.
+/// A call that is queued until it can start.
 pub struct WaitingStart {
-    /// The call.
     pub call: CallId,
-    /// Whose it is.
     pub user: Name,
-    /// The slots that its user holds here.
+    /// The run permits that the user holds on this node.
     pub holding: Arc<UserSlots>,
-    /// What it needs.
     pub needs: CallNeeds,
-    /// Whether it may go to another node: not if another node sent it here.
+    /// Whether the call may be offloaded. It may not if another node sent it here.
     pub movable: bool,
-    /// Whether a place was reserved for it: then it may wait whatever the length of the queue.
+    /// Whether an instance permit was reserved for the call, which exempts it from the queue limit.
     pub reserved: bool,
-    /// Its function's live instances here.
+    /// The instance count of the call's function.
     pub function: Arc<FunctionBook>,
-    /// Called once, with the place where it starts; must not block.
+    /// Called once, when the call has been placed. It must not block.
     pub go: Box<dyn FnOnce(StartPlace) + Send>,
 }
 
 impl WaitingStart {
-    /// Its position in the queue: behind the starts of its user that need the same.
+    /// The key of the call's FIFO queue, shared by the user's calls with the same constraints.
     fn line(&self) -> QueuePosition {
         let mut hasher = DefaultHasher::new();
         (self.needs.policy as u8, &self.needs.pin, self.movable, Arc::as_ptr(&self.function))
@@ -155,7 +148,7 @@ impl WaitingStart {
     }
 }
 
-/// Handle of the component. Cheap to clone.
+/// The handle to the scheduler. Cheap to clone.
 #[derive(Clone)]
 pub struct Scheduler {
     inner: Arc<SchedulerInner>,
@@ -180,15 +173,15 @@ struct SchedulerInner {
     books: OnceLock<Supervised>,
 }
 
-/// A user who holds a slot already leaves one in so many slots to the other users: a burst of one
-/// user's calls must not delay the first call of another user.
+/// One in this many run permits is reserved for users who hold none, so that a burst of one user's
+/// calls cannot delay another user's first call.
 const RESERVED_PART: usize = 4;
 
-/// Most nodes with room that are compared for one call.
+/// The maximum number of nodes with free capacity that are compared for one call.
 const CHOICES: usize = 64;
 
 impl Scheduler {
-    /// Starts the component on the current tokio runtime.
+    /// Starts the scheduler and its actor on the current tokio runtime.
     pub async fn start(setup: SchedulerSetup) -> anyhow::Result<Self> {
         let net = setup.net;
         let scheduler = Self::new(SchedulerParts {
@@ -200,12 +193,12 @@ impl Scheduler {
             accepting: setup.accepting,
         });
         let books = actor::spawn(scheduler.clone(), net, setup.options).await?;
-        // This is the first and only time.
+        // The cell is empty, because the scheduler was just created.
         let _ = scheduler.inner.books.set(books);
         Ok(scheduler)
     }
 
-    /// The component without its actor.
+    /// Creates a scheduler without an actor.
     pub fn new(parts: SchedulerParts) -> Self {
         let inner = SchedulerInner {
             me: parts.me,
@@ -228,7 +221,7 @@ impl Scheduler {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Takes a place for an instance here.
+    /// Takes an instance permit, unless none is free or the node is draining.
     pub fn try_place(&self) -> Option<InstancePermit> {
         if self.inner.draining.load(Ordering::SeqCst) {
             return None;
@@ -236,10 +229,10 @@ impl Scheduler {
         self.inner.places.try_take().then(|| InstancePermit(self.inner.clone()))
     }
 
-    /// Takes a slot here, after those that wait for one.
+    /// Takes a run permit, giving priority to queued calls.
     pub fn try_slot(&self, holding: &Arc<UserSlots>) -> Option<SlotPermit> {
-        // What still waits after this cannot start here, perhaps because it is pinned to a node
-        // that is gone. It must not block others.
+        // Any call that is still queued after this cannot start here, perhaps because it is pinned
+        // to a failed node, and must not block others.
         SchedulerInner::pump(&self.inner);
         self.inner.take_slot(holding).map(|mut slot| {
             slot.pumps = true;
@@ -247,7 +240,7 @@ impl Scheduler {
         })
     }
 
-    /// Where a call starts now, on none of the nodes in `full`; `None` when it is to be queued.
+    /// Places a call on a node that is not in `full`. Returns `None` if the call must be queued.
     pub fn place(
         &self,
         needs: &CallNeeds,
@@ -260,8 +253,8 @@ impl Scheduler {
         }
     }
 
-    /// Chooses the node for a call by its policy, without those in `tried`. `None` when the call
-    /// must wait.
+    /// Chooses a node that is not in `tried`, by the call's policy. Returns `None` if the call must
+    /// wait.
     pub fn choose(&self, needs: &CallNeeds, tried: &[NodeId]) -> Option<NodeId> {
         let inner = &self.inner;
         let here = NodeCandidate { node: inner.me, room: self.room(), has_module: true };
@@ -279,8 +272,8 @@ impl Scheduler {
         policy::choose(needs.policy, here, others.take(CHOICES))
     }
 
-    /// Other nodes that may have a place, even without a free slot, those with most places first:
-    /// for a call that has no place here.
+    /// The other nodes that reported free instance permits, in descending order of their number and
+    /// regardless of run permits. Used for a call that gets no instance permit on this node.
     pub fn with_places(&self, needs: &CallNeeds) -> Vec<NodeId> {
         let views = self.inner.views.lock();
         let mut nodes: Vec<_> = views
@@ -291,7 +284,7 @@ impl Scheduler {
         nodes.into_iter().map(|c| c.node).collect()
     }
 
-    /// The room of each allowed node that takes calls, including this one.
+    /// The capacity of each allowed node that accepts calls, including this one.
     pub fn rooms(&self, needs: &CallNeeds) -> Vec<NodeRoom> {
         let here = self.takes_calls().then(|| NodeRoom {
             node: self.inner.me,
@@ -308,7 +301,7 @@ impl Scheduler {
         here.into_iter().chain(others).filter(|room| needs.allows(room.node)).collect()
     }
 
-    /// Queues a start; `instances` is its function's limit. Returns `false` and does nothing when
+    /// Queues a call; `max_instances` is its function's limit. Returns `false` and does nothing if
     /// the user's queue is full.
     pub fn enqueue(&self, waiting: WaitingStart, instances: u32) -> bool {
         {
@@ -323,17 +316,16 @@ impl Scheduler {
         true
     }
 
-    /// Whether a user's queue is full here.
     pub fn is_queue_full(&self, user: &Name) -> bool {
         self.waiting() > 0 && self.inner.queue.lock().len_of(user) >= self.inner.queue_per_user
     }
 
-    /// Starts of one user that may wait here.
+    /// The maximum number of queued calls per user.
     pub fn queue_per_user(&self) -> usize {
         self.inner.queue_per_user
     }
 
-    /// The waiting starts that may run on none of the nodes that are `up`, nor here.
+    /// The queued calls that can run neither on this node nor on any node that is `up`.
     pub fn stranded(&self, up: &dyn Fn(NodeId) -> bool) -> Vec<CallId> {
         if self.waiting() == 0 {
             return Vec::new();
@@ -348,7 +340,7 @@ impl Scheduler {
         calls
     }
 
-    /// Removes a start from the queue, if it still waits.
+    /// Removes a call from the queue, if it is still queued.
     pub fn take_queued(&self, call: CallId) -> Option<WaitingStart> {
         let mut queue = self.inner.queue.lock();
         let taken = queue.remove(call);
@@ -356,29 +348,29 @@ impl Scheduler {
         taken.map(|(_, waiting)| waiting)
     }
 
-    /// The permit for a start that is sent to a node.
+    /// Counts a call that is being sent to `node` against that node's capacity.
     pub fn remote(&self, node: NodeId) -> RemotePermit {
         self.inner.views.lock().sent(node);
         RemotePermit(self.inner.clone(), node)
     }
 
-    /// A start could not be sent to a node. The node counts as full until its next report;
-    /// otherwise the starts that wait here would be sent to it over and over.
+    /// Records that a call could not be sent to a node. The node counts as full until its next
+    /// report; otherwise queued calls would be sent to it repeatedly.
     pub fn unreached(&self, node: NodeId) {
         self.inner.views.lock().reply(node, RoomReport::default(), clock::now());
     }
 
-    /// A node was lost.
+    /// Forgets the load of a node that was lost.
     pub fn lost(&self, node: NodeId) {
         self.inner.views.lock().lost(node);
     }
 
-    /// A node reported its room.
+    /// Records the capacity that a node reported in a reply.
     pub fn note_room(&self, node: NodeId, room: RoomReport) {
         self.inner.views.lock().reply(node, room, clock::now());
     }
 
-    /// What this node can take now.
+    /// This node's free capacity, excluding the reserved run permits.
     pub fn room(&self) -> RoomReport {
         let clip = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
         RoomReport {
@@ -389,55 +381,57 @@ impl Scheduler {
         }
     }
 
-    /// Starts that wait here.
+    /// The number of queued calls.
     pub fn waiting(&self) -> usize {
         self.inner.waiting.load(Ordering::SeqCst)
     }
 
-    /// From now on this node tells the others to send nothing here.
+    /// Makes all further load reports tell the other nodes not to send calls here.
     pub fn stop_accepting(&self) {
         self.inner.stopping.store(true, Ordering::SeqCst);
     }
 
-    /// Turns drain mode on or off. While it is on, new calls run on other nodes, and accepted ones
-    /// finish here.
+    /// Turns drain mode on or off. While it is on, new calls run on other nodes, and those already
+    /// admitted complete here.
     pub fn set_draining(&self, draining: bool) {
         self.inner.draining.store(draining, Ordering::SeqCst);
     }
 
-    /// Whether calls may be sent here by other nodes.
+    /// Whether other nodes may send calls here: this node accepts calls and is not draining.
     pub fn takes_calls(&self) -> bool {
         self.accepting() && !self.inner.draining.load(Ordering::SeqCst)
     }
 
-    /// Ends the reports to other nodes.
+    /// Stops sending load reports.
     pub fn stop(&self) {
         self.inner.books.get().inspect(|books| books.stop());
     }
 
-    /// Whether this node takes new calls.
+    /// Whether this node accepts new calls.
     pub fn accepting(&self) -> bool {
         !self.inner.stopping.load(Ordering::SeqCst) && (self.inner.accepting)()
     }
 }
 
 thread_local! {
-    /// Whether this thread is starting waiting calls. One that ends at once returns its slot, and
-    /// a long queue of those would else be worked off by recursion.
-    static PUMPING: Cell<bool> = const { Cell::new(false) };
+    /// Whether this thread is dispatching queued calls. A call that completes immediately releases
+    /// its run permit, so without this flag a long queue of such calls would be dispatched
+    /// recursively.
+    static DISPATCHING: Cell<bool> = const { Cell::new(false) };
 }
 
 struct PumpGuard;
 
 impl Drop for PumpGuard {
     fn drop(&mut self) {
-        PUMPING.set(false);
+        DISPATCHING.set(false);
     }
 }
 
 impl SchedulerInner {
-    /// The first of the other nodes to compare. Of many nodes only some are compared, from a random
-    /// one on, so that nodes with the same reports do not all choose the same one.
+    /// The index of the first node to compare. In a large cluster only some nodes are compared,
+    /// starting at a random one, so that nodes with the same reports do not all make the same
+    /// choice.
     fn first(&self, views: &NodeViews) -> usize {
         match views.len() {
             0..=CHOICES => 0,
@@ -445,9 +439,9 @@ impl SchedulerInner {
         }
     }
 
-    /// Starts waiting calls while there are slots. Called by whoever frees something.
+    /// Starts queued calls while run permits are free. Called whenever capacity is released.
     fn pump(self: &Arc<Self>) {
-        if self.waiting.load(Ordering::SeqCst) == 0 || PUMPING.replace(true) {
+        if self.waiting.load(Ordering::SeqCst) == 0 || DISPATCHING.replace(true) {
             return;
         }
         let _pumping = PumpGuard;
@@ -465,7 +459,7 @@ impl SchedulerInner {
                     match taken {
                         Some(_) => Some(waiting),
                         None => {
-                            // Another thread took the slot first, so this start waits again.
+                            // Another thread took the permit first, so requeue the call.
                             queue.push(&waiting.line(), waiting.call, (limit, waiting));
                             None
                         }
@@ -485,7 +479,7 @@ impl SchedulerInner {
         }
     }
 
-    /// Slots that only users without a slot may take.
+    /// The number of run permits reserved for users who hold none.
     fn reserved(&self) -> usize {
         self.slots.total() / RESERVED_PART
     }
@@ -495,7 +489,8 @@ impl SchedulerInner {
         free > self.reserved() || (free > 0 && holding.0.load(Ordering::SeqCst) == 0)
     }
 
-    /// Takes a slot for a user. Returning it starts what waits only once `pumps` is set.
+    /// Takes a run permit for a user. Releasing it dispatches queued calls only if the caller sets
+    /// `dispatch_on_drop`.
     fn take_slot(self: &Arc<Self>, holding: &Arc<UserSlots>) -> Option<SlotPermit> {
         if !self.may_take(holding) || !self.slots.try_take() {
             return None;

@@ -1,5 +1,4 @@
-//! The permits that calls hold on a node: each reports to the scheduler by itself when it is
-//! dropped.
+//! The permits that calls hold on a node. Each is returned to the scheduler when it is dropped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,21 +9,22 @@ use parking_lot::Mutex;
 use super::SchedulerInner;
 use crate::id::NodeId;
 
-/// How long a node counts as full for a function after it said so.
+/// How long a node is avoided after it reports that it has reached a function's instance limit.
 const FULL: Duration = Duration::from_millis(100);
 
-/// How many instances of a function live on this node, and which other nodes have reached its
-/// limit.
+/// The number of a function's instances on this node, and the other nodes that have reached its
+/// instance limit.
 #[derive(Debug, Default)]
 pub struct FunctionBook {
     live: AtomicUsize,
-    /// How many of them there are, and since when.
+    /// The length of `full`, which can be read without the lock.
     full_nodes: AtomicUsize,
+    /// The nodes at the limit, and when each reported it.
     full: Mutex<Vec<(NodeId, Instant)>>,
 }
 
 impl FunctionBook {
-    /// Counts one more instance, unless the function has reached `limit`.
+    /// Takes a permit for one more instance, unless the function has reached `limit`.
     pub fn try_enter(self: &Arc<Self>, limit: u32) -> Option<FunctionPermit> {
         let limit = limit as usize;
         let update = |n| (n < limit).then_some(n + 1);
@@ -32,12 +32,12 @@ impl FunctionBook {
         Some(FunctionPermit(self.clone()))
     }
 
-    /// How many instances live here.
+    /// The number of instances on this node.
     pub fn live(&self) -> usize {
         self.live.load(Ordering::SeqCst)
     }
 
-    /// A node has reached the function's limit.
+    /// Records that a node has reached the function's limit.
     pub fn note_full(&self, node: NodeId, now: Instant) {
         let mut full = self.full.lock();
         full.retain(|(other, since)| *other != node && now < *since + FULL);
@@ -57,7 +57,7 @@ impl FunctionBook {
     }
 }
 
-/// One of the instances that a function may have on this node.
+/// Counts one instance against its function's limit on this node.
 pub struct FunctionPermit(Arc<FunctionBook>);
 
 impl Drop for FunctionPermit {
@@ -66,14 +66,15 @@ impl Drop for FunctionPermit {
     }
 }
 
-/// Counts a call that has begun in the node's load. Dropping it starts what waited for its end.
+/// Counts a started call in the node's load. Dropping it dispatches the queued calls that were
+/// waiting for this call to complete.
 pub struct RunPermit {
     inner: Arc<SchedulerInner>,
     running: bool,
 }
 
 impl RunPermit {
-    /// Says whether the call runs or waits.
+    /// Records whether the call is running or waiting.
     pub fn set_running(&mut self, running: bool) {
         match (std::mem::replace(&mut self.running, running), running) {
             (false, true) => _ = self.inner.running.fetch_add(1, Ordering::SeqCst),
@@ -91,11 +92,10 @@ impl Drop for RunPermit {
     }
 }
 
-/// A start on its way to another node. Until it is dropped, it counts against that node's room.
+/// A call in flight to another node. It counts against that node's capacity until it is dropped.
 pub struct RemotePermit(pub(super) Arc<SchedulerInner>, pub(super) NodeId);
 
 impl RemotePermit {
-    /// The other node.
     pub fn node(&self) -> NodeId {
         self.1
     }
@@ -107,21 +107,21 @@ impl Drop for RemotePermit {
     }
 }
 
-/// How many slots of this node a user's calls hold.
+/// The number of run permits that a user's calls hold on this node.
 #[derive(Debug, Default)]
 pub struct UserSlots(pub(super) AtomicUsize);
 
-/// The right to run. Dropping it returns the slot, and starts a call that waits for one.
+/// The right to run a call. Dropping it releases the permit and dispatches a queued call.
 pub struct SlotPermit {
     pub(super) inner: Arc<SchedulerInner>,
     pub(super) holding: Arc<UserSlots>,
-    /// Whether returning the slot starts what waits. It does not when nothing could start with it a
-    /// moment ago.
+    /// Whether dropping the permit dispatches queued calls. It is false until the permit is handed
+    /// to a call.
     pub(super) pumps: bool,
 }
 
 impl SlotPermit {
-    /// The call that holds this slot begins to run.
+    /// Counts the call that holds this permit as started and running.
     pub fn run(&self) -> RunPermit {
         self.inner.live.fetch_add(1, Ordering::SeqCst);
         self.inner.running.fetch_add(1, Ordering::SeqCst);
@@ -139,7 +139,7 @@ impl Drop for SlotPermit {
     }
 }
 
-/// The right to hold one instance. Dropping it returns the place.
+/// The right to hold one instance on this node.
 pub struct InstancePermit(pub(super) Arc<SchedulerInner>);
 
 impl Drop for InstancePermit {

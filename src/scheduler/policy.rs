@@ -1,4 +1,4 @@
-//! Chooses the node for a call from the load reports of all nodes. Pure.
+//! The placement policies, which choose a call's node from the load reports of all nodes.
 
 use crate::id::NodeId;
 use crate::wire::calls::RoomReport;
@@ -7,23 +7,21 @@ use crate::wire::function::PlacementPolicy;
 /// A node that might run a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeCandidate {
-    /// Which.
     pub node: NodeId,
-    /// What it can take.
     pub room: RoomReport,
-    /// Whether it has the call's module compiled.
+    /// Whether the node has compiled the call's module.
     pub has_module: bool,
 }
 
 impl NodeCandidate {
-    /// Whether it can start a call at once.
+    /// Whether the node can start a call immediately.
     pub fn has_room(&self) -> bool {
         self.room.free_slots > 0 && self.room.free_places > 0
     }
 }
 
-/// The node for a call among those with room; `None` when it must wait. `here` is this node, when
-/// it may run the call.
+/// Chooses among the nodes with free capacity, or returns `None` if the call must wait. `here` is
+/// this node, if it may run the call.
 pub fn choose(
     policy: PlacementPolicy,
     here: Option<NodeCandidate>,
@@ -48,7 +46,7 @@ fn fullest(nodes: impl Iterator<Item = NodeCandidate>) -> Option<NodeCandidate> 
 
 fn emptiest(nodes: impl Iterator<Item = NodeCandidate>) -> Option<NodeCandidate> {
     nodes.min_by_key(|c| {
-        // Calls that wait or sleep count too: all of them may continue in a moment.
+        // Waiting and sleeping calls count too, because all of them may resume at any moment.
         let free = std::cmp::Reverse(c.room.free_slots);
         (c.room.live, c.room.running, free, !c.has_module, c.node)
     })

@@ -1,5 +1,5 @@
-//! Counts what is taken: slots bound new starts, places bound live instances. Atomic, since every
-//! call takes and returns some.
+//! A non-blocking counting semaphore for run permits and instance permits. It is lock-free, because
+//! every call acquires and releases permits.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -11,35 +11,30 @@ pub struct PermitPool {
 }
 
 impl PermitPool {
-    /// A pool of `total`.
     pub fn new(total: usize) -> Self {
         Self { taken: AtomicUsize::new(0), total }
     }
 
-    /// Takes one, if one is left.
+    /// Takes a permit if one is free.
     pub fn try_take(&self) -> bool {
         self.taken
             .try_update(Ordering::SeqCst, Ordering::SeqCst, |n| (n < self.total).then_some(n + 1))
             .is_ok()
     }
 
-    /// Returns one.
     pub fn give(&self) {
         let before = self.taken.fetch_sub(1, Ordering::SeqCst);
-        debug_assert!(before > 0, "more was given back than taken");
+        debug_assert!(before > 0, "released more permits than were acquired");
     }
 
-    /// How many are left.
     pub fn free(&self) -> usize {
         self.total.saturating_sub(self.taken())
     }
 
-    /// How many are taken.
     pub fn taken(&self) -> usize {
         self.taken.load(Ordering::SeqCst)
     }
 
-    /// How many there are.
     pub fn total(&self) -> usize {
         self.total
     }

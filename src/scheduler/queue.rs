@@ -1,28 +1,26 @@
-//! Starts that wait for a slot: users in turn, first come first served among what one user has that
-//! can start. Pure.
+//! The queue of calls that wait for a run permit. Users are served round-robin, and each user's
+//! runnable calls in FIFO order.
 //!
-//! Starts with the same needs form one line, of which only the first is looked at: if that cannot
-//! start, neither can the rest. So a user's calls that wait for a node or a function do not delay
-//! the user's other calls.
+//! A user's calls with the same constraints share a subqueue, of which only the head is examined:
+//! if the head cannot start, neither can the rest. This avoids head-of-line blocking, so calls that
+//! wait for a particular node or function do not delay the user's other calls.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use crate::id::{CallId, Name};
 
-/// Most lines of one user that are searched for a start: bounds the work of one
-/// [`StartQueue::pop`].
+/// The maximum number of subqueues examined per user, which bounds the cost of [`StartQueue::pop`].
 const LINES: usize = 256;
 
-/// Which line an entry belongs to.
+/// Identifies the subqueue of an entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueuePosition {
-    /// Its user.
     pub user: Name,
-    /// What it needs; entries with the same number need the same.
+    /// A hash of the entry's constraints.
     pub kind: u64,
 }
 
-/// The queue. Its length is bounded by whoever pushes: each entry holds a place.
+/// The queue itself is unbounded; callers bound it, because each entry holds an instance permit.
 #[derive(Debug)]
 pub struct StartQueue<T> {
     entries: HashMap<CallId, (Name, T)>,
@@ -34,9 +32,9 @@ pub struct StartQueue<T> {
 /// One user's entries.
 #[derive(Debug, Default)]
 struct UserQueue {
-    /// The lines, by what their entries need. Entries that were removed by id are still in them.
+    /// The subqueues, by constraint hash. They may still contain entries that were removed by id.
     lines: BTreeMap<u64, VecDeque<(u64, CallId)>>,
-    /// How many wait.
+    /// The number of entries that have not been removed.
     waiting: usize,
 }
 
@@ -48,7 +46,7 @@ impl<T> Default for StartQueue<T> {
 }
 
 impl<T> StartQueue<T> {
-    /// Adds an entry at the end of its line.
+    /// Appends an entry to its subqueue.
     pub fn push(&mut self, line: &QueuePosition, call: CallId, entry: T) {
         self.pushed += 1;
         self.entries.insert(call, (line.user.clone(), entry));
@@ -60,16 +58,19 @@ impl<T> StartQueue<T> {
         user.waiting += 1;
     }
 
-    /// Takes an entry out, wherever it stands.
+    /// Removes an entry from any position.
     pub fn remove(&mut self, call: CallId) -> Option<T> {
         let (user, entry) = self.entries.remove(&call)?;
-        if let Some(user) = self.users.get_mut(&user) {
+        let user = self.users.get_mut(&user);
+        debug_assert!(user.is_some(), "a queued entry has no user queue");
+        if let Some(user) = user {
             user.waiting -= 1;
         }
         Some(entry)
     }
 
-    /// Takes the first entry that `can_start`, of the user whose turn it is.
+    /// Removes the oldest entry that satisfies `can_start`, from the next user in round-robin order
+    /// who has one.
     pub fn pop(&mut self, can_start: impl Fn(&T) -> bool) -> Option<T> {
         for _ in 0..self.turns.len() {
             let name = self.turns.pop_front()?;
@@ -91,29 +92,27 @@ impl<T> StartQueue<T> {
         None
     }
 
-    /// All entries, in no order.
+    /// All entries, in arbitrary order.
     pub fn iter(&self) -> impl Iterator<Item = (CallId, &T)> {
         self.entries.iter().map(|(call, (_, entry))| (*call, entry))
     }
 
-    /// Entries of a user that wait.
+    /// The number of a user's entries.
     pub fn len_of(&self, user: &Name) -> usize {
         self.users.get(user).map_or(0, |user| user.waiting)
     }
 
-    /// Entries that wait.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether none waits.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 }
 
 impl UserQueue {
-    /// Drops removed entries from the front of each line, and empty lines.
+    /// Drops removed entries from the front of each subqueue, and then the empty subqueues.
     fn forget(&mut self, waits: impl Fn(CallId) -> bool) {
         self.lines.retain(|_, line| {
             while line.front().is_some_and(|(_, call)| !waits(*call)) {
@@ -123,8 +122,8 @@ impl UserQueue {
         });
     }
 
-    /// The line with the earliest entry that can start. Once `starts` accepts an entry, it is not
-    /// called for later ones.
+    /// The subqueue whose head is the oldest that can start. `can_start` is not called again after
+    /// it returns true.
     fn first(&self, starts: impl Fn(CallId) -> bool) -> Option<u64> {
         let mut heads: Vec<_> = self
             .lines

@@ -1,4 +1,5 @@
-//! Load reports to and from other nodes, and the starts that move to another node because of them.
+//! The exchange of load reports, and the offloading of queued calls to nodes that report free
+//! capacity.
 
 use std::cell::Cell;
 use std::sync::atomic::Ordering;
@@ -15,7 +16,7 @@ use crate::wire::load::{LoadReport, MAX_MODULES, MAX_RUMORS, NodeLoad};
 use crate::wire::{MalformedMessage, decode, encode};
 
 impl Scheduler {
-    /// This node's load, for its report.
+    /// This node's load, with the next sequence number.
     pub fn load(&self) -> NodeLoad {
         let inner = &self.inner;
         let clip = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
@@ -32,7 +33,8 @@ impl Scheduler {
         }
     }
 
-    /// The reports to send this period. `up` are the connected nodes, in order.
+    /// Runs one reporting period, and returns the datagrams to send. `up` lists the connected
+    /// nodes, sorted by id.
     pub fn round(&self, load: NodeLoad, up: Vec<(NodeId, Incarnation)>) -> Vec<(NodeId, Bytes)> {
         let nodes: Vec<_> = up.iter().map(|(node, _)| *node).collect();
         let (told, report) = {
@@ -48,7 +50,7 @@ impl Scheduler {
         told.into_iter().map(|node| (node, datagram.clone())).collect()
     }
 
-    /// A peer sent load reports.
+    /// Handles a datagram with a peer's own load and the reports that it relays.
     pub fn heard(&self, from: Peer, bytes: &[u8]) -> Result<(), MalformedMessage> {
         let report: LoadReport = decode("load report", bytes)?;
         if report.rumors.len() > MAX_RUMORS {
@@ -65,7 +67,7 @@ impl Scheduler {
         Ok(())
     }
 
-    /// A peer reported its own load.
+    /// Records a peer's own load.
     pub fn heard_load(&self, from: Peer, load: NodeLoad) -> Result<(), MalformedMessage> {
         if load.modules.len() > MAX_MODULES {
             return Err(too_much());
@@ -74,18 +76,18 @@ impl Scheduler {
         Ok(())
     }
 
-    /// The ages of the newest reports of the others, youngest first.
+    /// The age of each other node's latest report, in ascending order.
     pub fn view_ages(&self) -> Vec<Duration> {
         self.inner.views.lock().ages(clock::now())
     }
 
-    /// What is taken and not returned.
+    /// The permits and counters that are still held, for leak checks.
     #[cfg(test)]
     pub(crate) fn leftovers(&self) -> [(&'static str, usize); 6] {
         let inner = &self.inner;
         [
-            ("slots", inner.slots.taken()),
-            ("places", inner.places.taken()),
+            ("run permits", inner.slots.taken()),
+            ("instance permits", inner.places.taken()),
             ("running calls", inner.running.load(Ordering::SeqCst)),
             ("live calls", inner.live.load(Ordering::SeqCst)),
             ("waiting starts", inner.queue.lock().len().max(self.waiting())),
@@ -93,7 +95,7 @@ impl Scheduler {
         ]
     }
 
-    /// Sends waiting starts to other nodes that have room.
+    /// Sends queued calls to other nodes that have free capacity.
     pub fn hand_out(&self) {
         let inner = &self.inner;
         while inner.waiting.load(Ordering::SeqCst) > 0 {
@@ -129,7 +131,7 @@ impl Scheduler {
 }
 
 fn too_much() -> MalformedMessage {
-    let why = "it tells of more modules or nodes than fit".to_owned();
+    let why = "too many modules or nodes".to_owned();
     MalformedMessage { what: "load report", why }
 }
 

@@ -1,4 +1,4 @@
-//! The handle: who waits, and who is believed.
+//! Tests of the scheduler's handle: queueing, and which load reports are trusted.
 
 use std::sync::Arc;
 

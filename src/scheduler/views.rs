@@ -1,10 +1,12 @@
-//! What this node knows of the load of the others: their reports and replies, and what third nodes
-//! passed on, less what it sent them since. Pure; time is passed in.
+//! This node's view of the other nodes' load. It combines their reports and replies with the
+//! reports that third nodes relay (rumors), and subtracts the calls in flight to them. It performs
+//! no I/O; the time is passed in.
 //!
-//! A node's own report takes precedence over those of third nodes for [`FIRST_HAND`]. A third
-//! node's report counts only if it is newer than what is known here and than [`STALE`], and if this
-//! node is connected to that life of the node. So a peer that lies about others misleads this node
-//! only until it sends a start to the node in question, whose answer has its real room.
+//! A node's own report overrides rumors for [`DIRECT_REPORT_PRECEDENCE`]. A rumor is used only if
+//! it is newer than the current view, is younger than [`MAX_REPORT_AGE`], and concerns the
+//! incarnation to which this node is connected. A peer that misreports another node therefore
+//! misleads this node only until it sends a call there, because the reply contains the real
+//! capacity.
 
 use std::time::{Duration, Instant};
 
@@ -13,45 +15,45 @@ use crate::id::{Incarnation, NodeId};
 use crate::wire::calls::RoomReport;
 use crate::wire::load::{LoadRumor, NodeLoad, RUMOR_TAGS};
 
-/// Older reports are not used: a healthy node is heard of several times a second.
+/// Older reports are ignored. A healthy node's load arrives several times per second.
 pub const STALE: Duration = Duration::from_secs(2);
-/// For this long after a node's own report, those of third nodes about it are ignored.
+/// Rumors about a node are ignored for this long after its own report.
 pub const FIRST_HAND: Duration = Duration::from_secs(1);
 
-/// One other node.
 #[derive(Debug, Clone)]
 struct NodeView {
     node: NodeId,
     incarnation: Incarnation,
-    /// The number of its last own report, and all of its slots; 0 while only third nodes reported
-    /// of it.
+    /// The sequence number of the node's last own report; 0 if it is known only from rumors.
     seq: u64,
+    /// The node's total number of run permits; 0 if it is known only from rumors.
     slots: u32,
     accepting: bool,
     modules: Vec<u64>,
     tags: [u16; RUMOR_TAGS],
-    /// Its room, from the last report or reply.
+    /// The free capacity in the last report or reply.
     room: RoomReport,
-    /// Starts sent to it that it has not answered.
+    /// The number of calls sent to the node that it has not replied to.
     unanswered: u32,
-    /// When that was measured.
+    /// When `capacity` was measured.
     measured: Instant,
-    /// When its last own report came.
+    /// When the node's last own report or reply arrived.
     heard: Option<Instant>,
 }
 
-/// All other nodes.
+/// The load of all other nodes.
 #[derive(Debug, Clone, Default)]
 pub struct NodeViews {
-    /// In the order of their numbers.
+    /// Sorted by node id.
     nodes: Vec<NodeView>,
-    /// The connected nodes, in the same order.
+    /// The connected nodes, sorted by node id.
     up: Vec<(NodeId, Incarnation)>,
 }
 
 impl NodeViews {
-    /// Sets the connected nodes, and forgets what is known of others and of earlier lives.
+    /// Sets the connected nodes, and forgets all other nodes and earlier incarnations.
     pub fn connected(&mut self, up: Vec<(NodeId, Incarnation)>) {
+        debug_assert!(up.is_sorted_by_key(|(node, _)| *node), "the nodes must be sorted by id");
         if up != self.up {
             let is_up = |view: &NodeView| up.contains(&(view.node, view.incarnation));
             self.nodes.retain(is_up);
@@ -59,7 +61,7 @@ impl NodeViews {
         }
     }
 
-    /// A node reported its own load. Reports older than its last one are ignored.
+    /// Records a node's own report, unless a newer one has already arrived.
     pub fn report(&mut self, node: NodeId, incarnation: Incarnation, load: NodeLoad, now: Instant) {
         let view = self.entry(node, incarnation, now);
         if view.incarnation == incarnation && view.heard.is_some() && view.seq >= load.seq {
@@ -75,7 +77,7 @@ impl NodeViews {
         (view.measured, view.heard) = (now, Some(now));
     }
 
-    /// A third node passed on the report of another.
+    /// Records a report that a third node relayed.
     pub fn rumor(&mut self, rumor: &LoadRumor, now: Instant) {
         let age = Duration::from_millis(rumor.age_ms.into());
         let node = NodeId(rumor.node.into());
@@ -99,7 +101,7 @@ impl NodeViews {
         }
     }
 
-    /// A reply of a node has its room.
+    /// Records the capacity in a node's reply.
     pub fn reply(&mut self, node: NodeId, room: RoomReport, now: Instant) {
         if let Some(view) = self.get(node) {
             view.room = room;
@@ -107,29 +109,28 @@ impl NodeViews {
         }
     }
 
-    /// A start was sent.
+    /// Counts a call as in flight to a node.
     pub fn sent(&mut self, node: NodeId) {
         if let Some(view) = self.get(node) {
             view.unanswered += 1;
         }
     }
 
-    /// A start was answered, taken or not.
+    /// Records that a call is no longer in flight, whether or not the node admitted it.
     pub fn answered(&mut self, node: NodeId) {
         if let Some(view) = self.get(node) {
             view.unanswered = view.unanswered.saturating_sub(1);
         }
     }
 
-    /// Forgets what is known of a lost node.
     pub fn lost(&mut self, node: NodeId) {
         if let Ok(at) = self.position(node) {
             self.nodes.remove(at);
         }
     }
 
-    /// The nodes that take calls, as candidates for a call of `module`, starting with the
-    /// `first`-th.
+    /// The nodes that accept calls, as candidates for a call of `module`, starting at index `first`
+    /// and wrapping around.
     pub fn candidates(
         &self,
         module: u64,
@@ -141,19 +142,19 @@ impl NodeViews {
         views.map(move |view| view.candidate(module))
     }
 
-    /// All slots of a node, if it has reported them.
+    /// A node's total number of run permits, if it has reported it.
     pub fn slots(&self, node: NodeId) -> Option<u32> {
         let at = self.position(node).ok()?;
         self.nodes.get(at).map(|view| view.slots).filter(|slots| *slots > 0)
     }
 
-    /// Whether any node has room.
+    /// Whether any node can start a call immediately.
     pub fn any_room(&self, now: Instant) -> bool {
         let roomy = |view: &NodeView| view.takes_calls(now) && view.candidate(0).has_room();
         self.nodes.iter().any(roomy)
     }
 
-    /// The newest reports, at most `most`.
+    /// The newest reports as rumors, at most `max` of them.
     pub fn freshest(&self, most: usize, now: Instant) -> Vec<LoadRumor> {
         let age = |view: &NodeView| now.saturating_duration_since(view.measured);
         let mut fresh: Vec<_> = self.nodes.iter().filter(|view| age(view) < STALE).collect();
@@ -164,7 +165,7 @@ impl NodeViews {
         fresh.into_iter().filter_map(|view| view.to_rumor(age(view))).collect()
     }
 
-    /// The ages of the reports, youngest first.
+    /// The ages of the reports, in ascending order.
     pub fn ages(&self, now: Instant) -> Vec<Duration> {
         let age = |view: &NodeView| now.saturating_duration_since(view.measured);
         let mut ages: Vec<_> = self.nodes.iter().map(age).collect();
@@ -172,17 +173,15 @@ impl NodeViews {
         ages
     }
 
-    /// How many nodes are known.
     pub fn len(&self) -> usize {
         self.nodes.len()
     }
 
-    /// Whether none is known.
     pub fn is_empty(&self) -> bool {
         self.nodes.is_empty()
     }
 
-    /// Starts that were sent and not answered.
+    /// The number of calls in flight to all nodes.
     #[cfg(test)]
     pub fn unanswered(&self) -> usize {
         self.nodes.iter().map(|view| view.unanswered as usize).sum()
@@ -197,7 +196,7 @@ impl NodeViews {
         self.nodes.get_mut(at)
     }
 
-    /// The view of a node; a new one says that it takes nothing.
+    /// Returns the view of a node, inserting one that accepts no calls if there is none.
     fn entry(&mut self, node: NodeId, incarnation: Incarnation, now: Instant) -> &mut NodeView {
         let at = self.position(node).unwrap_or_else(|at| {
             let view = NodeView {
@@ -251,7 +250,7 @@ impl NodeView {
     }
 }
 
-/// A shorter fingerprint of a module; never 0, which stands for none.
+/// A 16-bit fingerprint of a module. It is never 0, which marks an unused entry.
 fn tag(module: u64) -> u16 {
     ((module >> 48) as u16).max(1)
 }
@@ -351,7 +350,10 @@ mod tests {
         views.report(NodeId(2), Incarnation(2), load(1, 8), now);
         assert_eq!(free(&views, now), [8]);
         views.connected(vec![(NodeId(2), Incarnation(3))]);
-        assert!(free(&views, now).is_empty(), "what an earlier life said is void");
+        assert!(
+            free(&views, now).is_empty(),
+            "a report from an earlier incarnation must be discarded"
+        );
     }
 
     #[test]
@@ -366,7 +368,11 @@ mod tests {
         assert_eq!(free(&views, now), [5]);
         views.rumor(&LoadRumor { incarnation: 9, ..rumor(0, 6) }, now);
         views.rumor(&LoadRumor { node: 3, ..rumor(0, 6) }, now);
-        assert_eq!(free(&views, now), [5], "another life, and a node that is not connected");
+        assert_eq!(
+            free(&views, now),
+            [5],
+            "rumors about another incarnation or a disconnected node must be ignored"
+        );
         let (mut views, _) = self::views();
         views.rumor(&rumor(2_000, 5), now);
         assert!(views.is_empty());

@@ -1,14 +1,16 @@
-//! The hub of the data plane: QUIC for all peers and the receivers of their messages, as tasks that
-//! one thread at a time runs. To wake a thread takes longer than a short message does, so any thread
-//! may be that one: a sender writes its own datagram, and a worker without work reads the socket.
-//! The thread `faasm-data` does what nobody else does, which is nearly all bulk.
+//! The data-plane executor. It runs the QUIC drivers for all peers, and the receivers of their
+//! messages, as tasks that one thread at a time polls.
 //!
-//! | file | job |
+//! Waking a thread takes longer than sending a small message, so any thread may drive the executor:
+//! a sender transmits its own packet, and an idle worker busy-polls the socket. The dedicated
+//! thread `faasm-data` does the remaining work, which includes nearly all bulk transfers.
+//!
+//! | file | purpose |
 //! |---|---|
-//! | `tasks.rs` | which tasks are ready, and who runs them |
-//! | `socket.rs` | the UDP socket, and whether the thread listens to it |
-//! | `timers.rs` | the timers of QUIC |
-//! | `poller.rs` | what the thread sleeps in |
+//! | `tasks.rs` | the run queue, and which thread polls it |
+//! | `socket.rs` | the UDP socket, and whether it wakes the dedicated thread |
+//! | `timers.rs` | QUIC's timers |
+//! | `poller.rs` | the epoll instance on which the dedicated thread sleeps |
 
 mod poller;
 mod socket;
@@ -33,11 +35,11 @@ pub(super) use tasks::SendTurn;
 use tasks::{HubTaskKind, HubTasks};
 use timers::HubTimers;
 
-/// How long tasks run before the socket and the timers are looked at again.
+/// How long tasks run before the socket and the timers are checked again.
 const SLICE: Duration = Duration::from_micros(50);
 
-/// The handle, which the endpoint and its connections hold too. The thread ends with the last of
-/// them, or with the control runtime.
+/// The handle to the executor, which the endpoint and its connections also hold. The thread exits
+/// when the last handle is dropped or the control runtime shuts down.
 pub(super) struct DataHub {
     parts: Arc<HubParts>,
     control: Handle,
@@ -48,12 +50,12 @@ struct HubParts {
     poller: Arc<HubPoller>,
     tasks: Arc<HubTasks>,
     timers: Arc<HubTimers>,
-    /// The endpoint owns it: the port is free as soon as that is gone.
+    /// Owned by the endpoint, so that dropping the endpoint frees the port.
     socket: OnceLock<Weak<HubSocket>>,
 }
 
 impl DataHub {
-    /// Starts the thread.
+    /// Starts the dedicated thread.
     pub(super) fn start(control: &Handle) -> io::Result<Arc<Self>> {
         let poller = Arc::new(HubPoller::new()?);
         let parts = Arc::new(HubParts {
@@ -78,7 +80,8 @@ impl DataHub {
         &self.control
     }
 
-    /// Runs a task here, but within the control runtime: that has its timers, and what it spawns.
+    /// Spawns a task that is polled in the context of the control runtime, which provides its
+    /// timers and runs the tasks that it spawns.
     pub(super) fn run(&self, task: impl Future<Output = ()> + Send + 'static) {
         let control = self.control.clone();
         let within = async move {
@@ -92,26 +95,27 @@ impl DataHub {
         self.parts.tasks.spawn(HubTaskKind::Service, Box::pin(within));
     }
 
-    /// The right to write to a connection and send its packets, if the hub has nothing else to do.
+    /// Grants the right to write to a connection and transmit its packets, if the executor is idle.
     pub(super) fn send_turn(&self) -> Option<SendTurn<'_>> {
         self.parts.tasks.send_turn()
     }
 
-    /// A handle for other threads that receive.
     pub(super) fn receiver(&self) -> PacketReceiver {
         PacketReceiver(self.parts.clone())
     }
 }
 
-/// Lets a thread that waits for a message of another node receive it by itself.
+/// Lets a thread that waits for a message from another node busy-poll the socket itself.
 #[derive(Clone)]
 pub struct PacketReceiver(Arc<HubParts>);
 
 impl PacketReceiver {
-    /// Reads the socket without sleeping until `done` says so, or until the time, which must be
-    /// near: nobody else reads it meanwhile. Returns whether `done` did.
+    /// Busy-polls the socket until `done` returns true or `until` passes, and returns whether
+    /// `done` did. The deadline must be short, because the dedicated thread does not read the
+    /// socket meanwhile.
     ///
-    /// The receivers of all services run on this thread, so it must hold no lock that they take.
+    /// The receivers of all services may run on this thread, so it must not hold any lock that they
+    /// take.
     pub fn receive_until(&self, until: Instant, mut done: impl FnMut() -> bool) -> bool {
         let socket = self.0.socket();
         let attendant = self.0.tasks.attend();
@@ -120,7 +124,7 @@ impl PacketReceiver {
             socket.as_deref().inspect(|socket| socket.may_read());
             attendant.try_run(SLICE);
             if done() {
-                // It may have sent something.
+                // Transmit anything that `done` has queued.
                 attendant.try_run(SLICE);
                 return true;
             }
@@ -136,7 +140,7 @@ impl HubParts {
         self.socket.get()?.upgrade()
     }
 
-    /// The life of the thread.
+    /// The main loop of the dedicated thread.
     fn serve(&self) {
         while !self.tasks.are_stopped() {
             let mut events = self.poller.wait(self.timers.sleep());
@@ -156,7 +160,7 @@ impl HubParts {
 
 impl std::fmt::Debug for DataHub {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("DataHub").finish_non_exhaustive()
+        f.debug_struct("DataPlaneExecutor").finish_non_exhaustive()
     }
 }
 
@@ -172,13 +176,13 @@ impl quinn::Runtime for DataHub {
     fn wrap_udp_socket(&self, socket: std::net::UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
         let socket = Arc::new(HubSocket::new(socket, self.parts.poller.clone())?);
         let first = self.parts.socket.set(Arc::downgrade(&socket));
-        first.map_err(|_| io::Error::other("the data plane has a socket already"))?;
+        first.map_err(|_| io::Error::other("the data plane already has a socket"))?;
         Ok(socket)
     }
 }
 
-/// Ends the thread when it is dropped. The control runtime drops its tasks before its timers, which
-/// the hub's tasks must not outlive.
+/// Stops and joins the thread when dropped. A task on the control runtime owns this guard: that
+/// runtime drops its tasks before its timers, which the executor's tasks must not outlive.
 struct HubThreadGuard(Arc<HubParts>, Option<JoinHandle<()>>);
 
 impl Drop for HubThreadGuard {

@@ -1,4 +1,5 @@
-//! The socket of the data plane. While another thread reads it, packets do not wake the hub's.
+//! The data-plane socket. While another thread busy-polls it, incoming packets do not wake the
+//! executor's thread.
 
 use std::io::{self, IoSliceMut};
 use std::net::{SocketAddr, UdpSocket};
@@ -14,13 +15,12 @@ use quinn::{AsyncUdpSocket, UdpPoller};
 
 use super::poller::{HubPoller, SocketEvents};
 
-/// The socket, and who waits for it.
 #[derive(Debug)]
 pub(super) struct HubSocket {
     socket: UdpSocket,
     state: UdpSocketState,
     poller: Arc<HubPoller>,
-    /// Whether a read is worth its system call. The epoll is level-triggered, so a wrong `false`
+    /// Whether a read is likely to return packets. Epoll is level-triggered, so a spurious `false`
     /// loses nothing.
     readable: AtomicBool,
     endpoint: AtomicWaker,
@@ -31,9 +31,9 @@ pub(super) struct HubSocket {
 
 #[derive(Debug, Default)]
 struct SocketWaits {
-    /// Other threads that read it now.
+    /// The number of other threads that are busy-polling the socket.
     readers: usize,
-    /// Connections that wait for room, each once.
+    /// The connections that wait for space in the send buffer, without duplicates.
     writers: Vec<Waker>,
 }
 
@@ -43,11 +43,11 @@ impl SocketWaits {
     }
 }
 
-/// While this lives, its thread reads the socket.
+/// Marks its thread as busy-polling the socket until it is dropped.
 pub(super) struct SocketReader<'a>(&'a HubSocket);
 
 impl HubSocket {
-    /// Makes the socket non-blocking, and has `poller` wait for it.
+    /// Makes the socket non-blocking and registers it with `poller`.
     pub fn new(socket: UdpSocket, poller: Arc<HubPoller>) -> io::Result<Self> {
         let state = UdpSocketState::new((&socket).into())?;
         poller.add(&socket)?;
@@ -62,13 +62,13 @@ impl HubSocket {
         })
     }
 
-    /// Has the endpoint look for packets.
+    /// Wakes the endpoint, so that it tries to read.
     pub fn may_read(&self) {
         self.readable.store(true, Ordering::Release);
         self.endpoint.wake();
     }
 
-    /// Passes on what the poller has found.
+    /// Wakes the tasks that wait for these events.
     pub fn notice(&self, events: SocketEvents) {
         if events.read {
             self.may_read();
@@ -80,7 +80,7 @@ impl HubSocket {
         }
     }
 
-    /// This thread reads for a moment.
+    /// Stops packets from waking the executor's thread while the caller polls the socket.
     pub fn read_elsewhere(&self) -> SocketReader<'_> {
         self.change(|waits| waits.readers += 1);
         SocketReader(self)
@@ -114,7 +114,7 @@ impl AsyncUdpSocket for HubSocket {
         if !self.readable.swap(false, Ordering::AcqRel) {
             return Poll::Pending;
         }
-        // Other errors are those of single packets, and must not end the endpoint.
+        // Errors other than `WouldBlock` concern single packets, and must not stop the endpoint.
         let Ok(count) = self.state.recv((&self.socket).into(), buffers, metas) else {
             return Poll::Pending;
         };
@@ -125,7 +125,7 @@ impl AsyncUdpSocket for HubSocket {
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        // Its only error is that the buffer is full.
+        // The only possible error is a full send buffer.
         let sent = self.state.send((&self.socket).into(), transmit);
         sent.inspect_err(|_| self.full.store(true, Ordering::Release))
     }
@@ -151,7 +151,7 @@ impl AsyncUdpSocket for HubSocket {
     }
 }
 
-/// Tells a connection when the socket takes packets.
+/// Notifies a connection when the socket becomes writable.
 #[derive(Debug)]
 struct SendRoom(Arc<HubSocket>);
 

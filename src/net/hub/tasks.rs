@@ -1,8 +1,8 @@
-//! The tasks of the hub, and who runs them.
+//! The executor's run queue, and which thread polls it.
 //!
-//! A thread that *attends* will look at the ready tasks before it leaves, so nobody is woken for
-//! them. When the last one leaves and tasks are ready, the hub's thread is woken. Of those that
-//! attend, one at a time has the *turn* and polls.
+//! A *driver* is a thread that has committed to checking the run queue before it leaves, so no
+//! wake-up is needed while there is one. If the last driver leaves while tasks are ready, it wakes
+//! the executor's thread. Only the driver that holds the poll lock polls tasks.
 
 use std::collections::{HashMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -16,24 +16,24 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::poller::HubPoller;
 
-/// Polls that a sender does. One sends a short message; what is left is for the hub's thread.
+/// The number of polls that a sender performs. One transmits a small message; the remaining work is
+/// left to the executor's thread.
 const SENDER_POLLS: usize = 2;
 
 /// What a task may do while it is polled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum HubTaskKind {
-    /// Drives QUIC, and calls no other component: a sender may poll it, whatever it has locked.
+    /// Drives QUIC and calls no other component, so a sender may poll it while holding any lock.
     Transport,
-    /// Anything that does not block.
+    /// May run any code that does not block.
     Service,
 }
 
-/// All tasks of a hub.
 pub(super) struct HubTasks {
     poller: Arc<HubPoller>,
     ready: Mutex<ReadyTasks>,
     turn: Mutex<()>,
-    /// Tasks and their wakers hold each other, so the end of the hub must find them.
+    /// All tasks. Tasks and their wakers form reference cycles, which shutdown must break.
     all: Mutex<HashMap<u64, Arc<HubTask>>>,
     spawned: AtomicU64,
 }
@@ -42,7 +42,7 @@ pub(super) struct HubTasks {
 struct ReadyTasks {
     queue: VecDeque<Arc<HubTask>>,
     attendants: usize,
-    /// The hub's thread was woken, and nobody has attended since.
+    /// Whether the executor's thread was woken and no driver has entered since.
     rung: bool,
     stopped: bool,
 }
@@ -55,17 +55,17 @@ struct HubTask {
     tasks: Arc<HubTasks>,
 }
 
-/// A thread that attends, until this is dropped.
+/// Registers its thread as a driver until it is dropped.
 pub(super) struct HubAttendant<'a>(&'a HubTasks);
 
-/// A sender that has the turn. When this is dropped, what it has written is sent.
+/// Holds the poll lock for a sender. Dropping it transmits what the sender has written.
 pub struct SendTurn<'a> {
     _turn: MutexGuard<'a, ()>,
     attendant: HubAttendant<'a>,
 }
 
 impl HubTasks {
-    /// None yet; `poller` wakes the hub's thread.
+    /// `poller` is used to wake the executor's thread.
     pub fn new(poller: Arc<HubPoller>) -> Arc<Self> {
         Arc::new(Self {
             poller,
@@ -76,10 +76,10 @@ impl HubTasks {
         })
     }
 
-    /// Adds a task; after the end it is dropped.
+    /// Spawns a task. After shutdown, the task is dropped instead.
     pub fn spawn(self: &Arc<Self>, kind: HubTaskKind, future: BoxFuture<'static, ()>) {
-        // Otherwise it would use up the budget of whichever task of tokio runs it, and be woken
-        // only when that one's worker is idle.
+        // Opt out of tokio's cooperative budget. Otherwise the task would exhaust the budget of the
+        // tokio task that drives it, and be woken only when that task's worker is idle.
         let future = Box::pin(tokio::task::coop::unconstrained(future));
         let task = Arc::new(HubTask {
             id: self.spawned.fetch_add(1, Ordering::Relaxed),
@@ -96,7 +96,7 @@ impl HubTasks {
         task.wake();
     }
 
-    /// This thread attends.
+    /// Registers this thread as a driver.
     pub fn attend(&self) -> HubAttendant<'_> {
         let mut ready = self.ready.lock();
         ready.attendants += 1;
@@ -104,7 +104,8 @@ impl HubTasks {
         HubAttendant(self)
     }
 
-    /// The turn, if no task is ready and nobody attends. Otherwise a message leaves with others.
+    /// Takes the poll lock if the executor is idle. Otherwise the caller's message is batched with
+    /// the other work.
     pub fn send_turn(&self) -> Option<SendTurn<'_>> {
         let mut ready = self.ready.lock();
         if ready.attendants > 0 || !ready.queue.is_empty() {
@@ -115,7 +116,7 @@ impl HubTasks {
         Some(SendTurn { _turn: turn, attendant: HubAttendant(self) })
     }
 
-    /// No task is polled any more, and the hub's thread ends.
+    /// Stops polling tasks, and makes the executor's thread exit.
     pub fn stop(&self) {
         let mut ready = self.ready.lock();
         ready.stopped = true;
@@ -124,18 +125,19 @@ impl HubTasks {
         self.poller.ring();
     }
 
-    /// Whether they were stopped.
     pub fn are_stopped(&self) -> bool {
         self.ready.lock().stopped
     }
 
-    /// Drops the tasks that were stopped.
+    /// Drops all tasks. Called after [`Self::stop`].
     pub fn drop_all(&self) {
         let _turn = self.turn.lock();
         let all = std::mem::take(&mut *self.all.lock());
         all.values().for_each(|task| drop(task.future.lock().take()));
     }
 
+    /// Updates the run queue, and wakes the executor's thread if tasks are ready and there is no
+    /// driver.
     fn change(&self, change: impl FnOnce(&mut ReadyTasks)) {
         let mut ready = self.ready.lock();
         change(&mut ready);
@@ -147,19 +149,20 @@ impl HubTasks {
         }
     }
 
-    /// Polls the first ready task that is wanted; returns whether there was one.
+    /// Polls the first ready task that matches `filter`. Returns whether there was one.
     fn poll_next(&self, wanted: impl Fn(&HubTask) -> bool) -> bool {
         let mut ready = self.ready.lock();
         let first = ready.queue.iter().position(|task| wanted(task));
         let Some(task) = first.and_then(|at| ready.queue.remove(at)) else { return false };
         drop(ready);
-        // A swap, so that this poll sees what those did who found the task queued.
+        // A swap rather than a store, so that this poll sees the writes of wakers that found the
+        // task already queued.
         task.queued.swap(false, Ordering::AcqRel);
         let waker = Waker::from(task.clone());
         let mut future = task.future.lock();
         let Some(running) = future.as_mut() else { return true };
         let poll = || running.as_mut().poll(&mut Context::from_waker(&waker)).is_ready();
-        // The hook has logged a panic.
+        // The panic hook has already logged any panic.
         if catch_unwind(AssertUnwindSafe(poll)).unwrap_or(true) {
             *future = None;
             self.all.lock().remove(&task.id);
@@ -191,12 +194,13 @@ impl Wake for HubTask {
 }
 
 impl HubAttendant<'_> {
-    /// Waits for the turn, and polls for about so long at most. Returns whether the time was used up.
+    /// Waits for the poll lock, and polls tasks for up to about `slice`. Returns whether the slice
+    /// was used up.
     pub fn run(&self, slice: Duration) -> bool {
         self.0.poll_for(self.0.turn.lock(), slice)
     }
 
-    /// The same, unless another thread has the turn.
+    /// Like [`Self::run`], but does nothing if another thread holds the poll lock.
     pub fn try_run(&self, slice: Duration) {
         if let Some(turn) = self.0.turn.try_lock() {
             self.0.poll_for(turn, slice);
@@ -225,7 +229,8 @@ mod tests {
 
     const LONG: Duration = Duration::from_secs(60);
 
-    /// Tasks without a thread, and how to add one that tells its kind when it is polled.
+    /// A run queue without a thread, and a function that spawns a task which reports its kind when
+    /// polled.
     fn tasks() -> (Arc<HubTasks>, impl Fn(HubTaskKind), mpsc::Receiver<HubTaskKind>) {
         let tasks = HubTasks::new(Arc::new(HubPoller::new().unwrap()));
         let (tell, polled) = mpsc::channel();

@@ -1,5 +1,6 @@
-//! The timers of QUIC. A connection moves its timer with nearly every packet, and nearly always to
-//! later: so a timer keeps its earliest alarm, and sets the next one when that has gone off.
+//! QUIC's timers. A connection resets its timer for nearly every packet, and nearly always to a
+//! later time. A timer therefore keeps its earliest alarm registered, and registers the next one
+//! only after that has fired.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -12,10 +13,9 @@ use quinn::AsyncTimer;
 
 use super::poller::HubPoller;
 
-/// When an alarm goes off, and a number that tells it from others at that time.
+/// An alarm's deadline, and a sequence number that makes the key unique.
 type AlarmKey = (Instant, u64);
 
-/// All alarms of a hub.
 #[derive(Debug)]
 pub(super) struct HubTimers {
     poller: Arc<HubPoller>,
@@ -26,11 +26,11 @@ pub(super) struct HubTimers {
 struct HubAlarms {
     set: BTreeMap<AlarmKey, Waker>,
     count: u64,
-    /// Whether the thread sleeps, which it does until the first alarm.
+    /// Whether the executor's thread is sleeping until the first alarm.
     sleeps: bool,
 }
 
-/// One timer; always polled by the same task.
+/// A timer, which must always be polled by the same task.
 #[derive(Debug)]
 pub(super) struct HubTimer {
     timers: Arc<HubTimers>,
@@ -39,17 +39,16 @@ pub(super) struct HubTimer {
 }
 
 impl HubTimers {
-    /// None is set.
     pub fn new(poller: Arc<HubPoller>) -> Arc<Self> {
         Arc::new(Self { poller, alarms: Mutex::default() })
     }
 
-    /// A timer that is over at this time.
+    /// Creates a timer that expires at `at`.
     pub fn timer(self: &Arc<Self>, at: Instant) -> HubTimer {
         HubTimer { timers: self.clone(), at, alarm: None }
     }
 
-    /// The thread is about to sleep; returns for how long it may.
+    /// Marks the thread as sleeping, and returns the time until the first alarm.
     pub fn sleep(&self) -> Option<Duration> {
         let mut alarms = self.alarms.lock();
         alarms.sleeps = true;
@@ -57,7 +56,7 @@ impl HubTimers {
         Some(at.saturating_duration_since(Instant::now()))
     }
 
-    /// The thread is awake: wakes the tasks whose alarms are due.
+    /// Marks the thread as awake, and wakes the tasks whose alarms are due.
     pub fn fire(&self, now: Instant) {
         loop {
             let mut alarms = self.alarms.lock();

@@ -1,9 +1,9 @@
-//! One UDP port for both planes, with a socket and so a buffer for each.
+//! One UDP port for both planes, with a separate socket, and therefore a separate buffer, for each.
 //!
-//! | file | job |
+//! | file | purpose |
 //! |---|---|
-//! | `steering.rs` | binds both sockets, and has the kernel give each packet to that of its plane |
-//! | `sorting.rs` | passes on the packets that reach the wrong one all the same |
+//! | `steering.rs` | binds both sockets, and makes the kernel steer each packet to its plane's socket |
+//! | `sorting.rs` | forwards the packets that reach the wrong socket anyway |
 
 mod sorting;
 mod steering;

@@ -1,5 +1,6 @@
-//! Passes on packets that reach the socket of the other plane. Receive offload joins packets of one
-//! sender before the kernel chooses a socket, and the first of them decides for all.
+//! Forwards packets that arrive on the other plane's socket. Generic receive offload coalesces
+//! packets from one sender before the kernel selects a socket, so the first packet determines the
+//! socket for all of them.
 
 use std::io::{self, IoSliceMut};
 use std::net::SocketAddr;
@@ -14,10 +15,11 @@ use quinn::{AsyncUdpSocket, UdpPoller};
 
 use crate::net::plane::{DATA_TAG, LONG_HEADER, Plane, SHORT_ID_AT};
 
-/// Most packets that wait for their plane; more are lost, as in a full socket.
+/// The maximum number of forwarded packets queued for a plane. Further ones are dropped, as by a
+/// full socket buffer.
 const MAX_STRAYS: usize = 256;
 
-/// Packets for one plane that the other has received.
+/// Packets for one plane that arrived on the other plane's socket.
 #[derive(Debug)]
 struct StrayPackets {
     packets: ArrayQueue<(RecvMeta, Vec<u8>)>,
@@ -33,7 +35,7 @@ pub struct SortingSocket {
 }
 
 impl SortingSocket {
-    /// Around the sockets of one port, in the order of [`Plane::BOTH`].
+    /// Wraps the two sockets of a port, given in the order of [`Plane::BOTH`].
     pub fn pair(sockets: &[Arc<dyn AsyncUdpSocket>; 2]) -> [Arc<Self>; 2] {
         let strays = Arc::new(Plane::BOTH.map(|_| StrayPackets {
             packets: ArrayQueue::new(MAX_STRAYS),
@@ -45,8 +47,8 @@ impl SortingSocket {
         })
     }
 
-    /// Takes the other plane's packets out of a buffer. Only the last packet of a buffer is shorter
-    /// than the stride, so the stride holds for what stays.
+    /// Removes the other plane's packets from a buffer and forwards them. Only the last packet in a
+    /// buffer can be shorter than the stride, so the stride stays valid for the remaining ones.
     fn sort(&self, buffer: &mut [u8], meta: &mut RecvMeta) {
         let stride = meta.stride.max(1);
         let mut kept = 0;
@@ -95,8 +97,8 @@ impl AsyncUdpSocket for SortingSocket {
         if !short || self.plane == Plane::Control || Plane::of(transmit.contents) == Plane::Data {
             return self.socket.try_send(transmit);
         }
-        // A stateless reset has random bytes where other packets have an id, and only its end
-        // counts (RFC 9000, section 10.3). With the tag it finds the connection that it is to end.
+        // A stateless reset has random bytes in place of a connection id, and only its trailing
+        // token matters (RFC 9000, section 10.3). Tag it, so that it reaches the peer's data plane.
         let mut reset = transmit.contents.to_vec();
         reset.iter_mut().skip(SHORT_ID_AT).zip(DATA_TAG).for_each(|(byte, tag)| *byte = tag);
         self.socket.try_send(&Transmit { contents: &reset, ..*transmit })

@@ -1,5 +1,5 @@
-//! Binds two sockets to one port. A classic BPF program, which needs no privileges, chooses between
-//! them as [`Plane::of`] does (socket(7), `SO_ATTACH_REUSEPORT_CBPF`).
+//! Binds two sockets to one port. A classic BPF program, which needs no privileges, selects between
+//! them in the same way as [`Plane::of_packet`] (see `SO_ATTACH_REUSEPORT_CBPF` in socket(7)).
 
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
@@ -10,12 +10,12 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 
 use crate::net::plane::{DATA_TAG, LONG_HEADER, LONG_ID_AT, Plane, SHORT_ID_AT};
 
-/// What we ask the kernel to hold for each socket; it may give less.
+/// The requested size of each socket buffer; the kernel may grant less.
 const SOCKET_BUFFER: usize = 4 << 20;
 
-/// The sockets of both planes, in the order of [`Plane::BOTH`].
+/// Binds the sockets of both planes, and returns them in the order of [`Plane::BOTH`].
 pub fn bind(listen: SocketAddr) -> io::Result<[UdpSocket; 2]> {
-    // The port is shared only once it is ours: a second node at this address fails here.
+    // Enable port sharing only after binding, so that a second node on this address fails here.
     let control = UdpSocket::bind(listen)?;
     sockopt::set_socket_reuseport(&control, true)?;
     let family = if listen.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
@@ -23,19 +23,20 @@ pub fn bind(listen: SocketAddr) -> io::Result<[UdpSocket; 2]> {
     sockopt::set_socket_reuseport(&data, true)?;
     rustix::net::bind(&data, &control.local_addr()?)?;
     if let Err(error) = steer(&control) {
-        tracing::warn!(%error, "the kernel does not keep heartbeats apart from data: both are slower");
+        tracing::warn!(%error, "failed to attach the packet steering program; control and data traffic will share \
+             a socket, which slows both");
     }
     let sockets = [control, data.into()];
     for socket in &sockets {
-        // A larger buffer only loses fewer packets in a burst, so an error is ignored.
+        // Errors are ignored, because a larger buffer only reduces packet loss in bursts.
         let _ = sockopt::set_socket_recv_buffer_size(socket, SOCKET_BUFFER);
         let _ = sockopt::set_socket_send_buffer_size(socket, SOCKET_BUFFER);
     }
     Ok(sockets)
 }
 
-/// The program sees the UDP payload, and returns the index of a socket in the order of binding. A
-/// load beyond the end of a packet returns 0.
+/// Attaches the program. It reads the UDP payload and returns a socket's index in binding order. A
+/// load past the end of a packet makes it return 0.
 fn steer(socket: &UdpSocket) -> io::Result<()> {
     let step = |code: u32, k: u32, jt: u8| libc::sock_filter { code: code as u16, jt, jf: 0, k };
     let mut steps = [
@@ -49,9 +50,9 @@ fn steer(socket: &UdpSocket) -> io::Result<()> {
         step(BPF_RET, Plane::Data as u32, 0),
     ];
     let program = libc::sock_fprog { len: steps.len() as u16, filter: steps.as_mut_ptr() };
-    // SAFETY: the socket lives during the call; the option's value is a `sock_fprog`, whose size is
-    // told, and which points to as many instructions as it says. The kernel copies them before it
-    // returns. Test: `the_kernel_gives_each_packet_to_the_socket_of_its_plane`.
+    // SAFETY: the socket stays open during the call. The option value is a `sock_fprog`, passed
+    // with its size, that points to as many instructions as it declares. The kernel copies them
+    // before it returns. Test: `the_kernel_gives_each_packet_to_the_socket_of_its_plane`.
     let set = unsafe {
         libc::setsockopt(
             socket.as_raw_fd(),

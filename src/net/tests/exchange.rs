@@ -1,4 +1,4 @@
-//! What two connected nodes do: messages, requests, bulk streams, datagrams.
+//! Traffic between two connected nodes: messages, requests, bulk streams and datagrams.
 
 use std::time::{Duration, Instant};
 
@@ -133,17 +133,17 @@ async fn a_request_without_an_answer_ends_with_the_reason() {
     let dropped = ask(soon());
     drop(two.next_request().await);
     let error = dropped.await.unwrap().unwrap_err();
-    assert_eq!(error, RequestError::Bad(TWO, "it dropped the request".to_owned()));
+    assert_eq!(error, RequestError::Bad(TWO, "the request was dropped without a reply".to_owned()));
 
     let failed = ask(soon());
-    two.next_request().await.2.fail("no room");
+    two.next_request().await.2.fail("at capacity");
     let error = failed.await.unwrap().unwrap_err();
-    assert_eq!(error, RequestError::Bad(TWO, "no room".to_owned()));
+    assert_eq!(error, RequestError::Bad(TWO, "at capacity".to_owned()));
 
     let too_big = ask(soon());
     two.next_request().await.2.send(&note(1), vec![0; MAX_BODY + 1].into());
     let error = too_big.await.unwrap().unwrap_err();
-    assert!(error.to_string().contains("exceeds the protocol's limit"), "{error}");
+    assert!(error.to_string().contains("exceeds the protocol's size limit"), "{error}");
 
     // An answer that comes too late does no harm: the connection still serves.
     kept.send(&note(2), Bytes::new());
@@ -215,10 +215,7 @@ async fn what_cannot_be_sent_is_refused_with_the_reason() {
     let body = Bytes::from(vec![0; MAX_BODY + 1]);
     assert!(matches!(send(TWO, &note(1), body), Err(SendError::TooBig(_))));
     let unknown = send(NodeId(9), &note(1), Bytes::new()).unwrap_err();
-    assert!(
-        unknown.to_string().contains("no member of the cluster that this node knows"),
-        "{unknown}"
-    );
+    assert!(unknown.to_string().contains("not a cluster member known to this node"), "{unknown}");
     assert!(matches!(send(ONE, &note(1), Bytes::new()), Err(SendError::Down(ONE, _))));
 }
 
@@ -244,10 +241,10 @@ async fn a_setup_that_cannot_work_is_refused_at_the_start() {
     let start = |setup| crate::net::Net::start(setup).err().map(|error| error.to_string());
     let mut other = authority.setup(1, &[2]);
     other.me = NodeId(3);
-    assert!(start(other).unwrap().contains("give it its own"));
+    assert!(start(other).unwrap().contains("use this node's own certificate"));
     let mut other = authority.setup(1, &[2]);
     other.cluster = ClusterId::random();
-    assert!(start(other).unwrap().contains("give it its own"));
+    assert!(start(other).unwrap().contains("use this node's own certificate"));
     let mut hasty = authority.setup(1, &[2]);
     hasty.options.silence = hasty.options.keep_alive * 2;
     assert!(start(hasty).unwrap().contains("3 times"));

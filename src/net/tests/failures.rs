@@ -1,4 +1,4 @@
-//! What happens when nodes die, restart, fall silent or fail inside.
+//! Nodes that crash, restart, stop responding or fail internally.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -47,7 +47,7 @@ impl MortalNode {
     }
 }
 
-/// The same node in its next life, at the same address.
+/// The setup of the same node's next incarnation, at the same address.
 fn reborn(old: &NetSetup, at: &TestNode) -> NetSetup {
     let incarnation = Incarnation(old.incarnation.0 + 1);
     NetSetup { incarnation, listen: at.net.local_addr(), ..old.clone() }
@@ -104,8 +104,8 @@ async fn a_peer_cut_off_is_down_after_silence_and_up_when_the_path_is_back() {
 
     relay.cut(true);
     let cut = Instant::now();
-    one.sees_error(TWO, "n2 is silent").await;
-    two.sees_error(ONE, "n1 is silent").await;
+    one.sees_error(TWO, "n2 is not responding").await;
+    two.sees_error(ONE, "n1 is not responding").await;
     // A keep-alive may have been on its way when the path was cut.
     assert!(cut.elapsed() >= SILENCE - Duration::from_millis(150), "{:?}", cut.elapsed());
     let error = one.net.send(TWO, ServiceId::Calls, &note(1), Bytes::new()).unwrap_err();
@@ -173,7 +173,7 @@ async fn a_peers_actor_that_fails_is_restarted_and_the_peers_connect_again() {
     one.sees_up(TWO).await;
 }
 
-/// Panics on every message, once told to.
+/// Panics on every one-way message.
 struct PanickingReceiver;
 
 impl Inbound for PanickingReceiver {

@@ -1,4 +1,4 @@
-//! Nodes, a network that can be cut, and ways to wait.
+//! Test nodes, a relay that can simulate a partition, and helpers that wait for a peer's status.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ use crate::net::{
 };
 use crate::wire::{self, MalformedMessage};
 
-/// Longest wait for anything, and the deadline of requests that are to be answered.
+/// The timeout of every wait, and of requests that are expected to succeed.
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A message of the tests.
@@ -201,7 +201,7 @@ pub fn introduce(one: &TestNode, two: &TestNode) {
     two.net.open();
 }
 
-/// A deadline that is not to be met.
+/// A deadline that a passing test never reaches.
 pub fn soon() -> Instant {
     Instant::now() + PATIENCE
 }

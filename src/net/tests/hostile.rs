@@ -104,16 +104,16 @@ fn bad_streams() -> Vec<(Vec<u8>, &'static str)> {
     let cut = &archive[..archive.len() - 1];
     let no_note = [&header_with(|header| header[4] = cut.len() as u8), cut].concat();
     vec![
-        (b"\x02GET / HTTP/1.1\r\nHost: localhost\r\n".to_vec(), "is no kind of frame"),
-        (too_long(4, MAX_HEAD + 1), "is too long"),
-        (too_long(4, u32::MAX as usize), "is too long"),
-        (too_long(8, MAX_BODY + 1), "is too long"),
-        (header_with(|header| header[12] = 1), "request id 1 does not go with Message"),
+        (b"\x02GET / HTTP/1.1\r\nHost: localhost\r\n".to_vec(), "invalid frame kind"),
+        (too_long(4, MAX_HEAD + 1), "is too large"),
+        (too_long(4, u32::MAX as usize), "is too large"),
+        (too_long(8, MAX_BODY + 1), "is too large"),
+        (header_with(|header| header[12] = 1), "invalid request id 1 for frame kind Message"),
         (header_with(|header| header[2] = 1), "must be zero"),
         (no_note, "malformed note"),
-        (vec![99], "service 99 is not served here"),
+        (vec![99], "service 99 is not available on this node"),
         (vec![ServiceId::Consensus as u8], "consensus on the data connection"),
-        (vec![0], "service 0 is not served here"),
+        (vec![0], "service 0 is not available on this node"),
     ]
 }
 
@@ -154,7 +154,7 @@ async fn streams_and_datagrams_that_no_peer_makes_end_the_connection() {
             }
             1 => {
                 stream_of(&conn, &whole[..9]).await.finish().unwrap();
-                "within a frame"
+                "in the middle of a frame"
             }
             2 => {
                 conn.open_uni().await.unwrap().finish().unwrap();
@@ -162,13 +162,13 @@ async fn streams_and_datagrams_that_no_peer_makes_end_the_connection() {
             }
             3 => {
                 stream_of(&conn, &whole[..9]).await.reset(VarInt::from_u32(1)).unwrap();
-                "reset a service's stream"
+                "reset a service stream"
             }
             4 => {
                 let (mut send, _) = conn.open_bi().await.unwrap();
                 send.write_all(&[CALLS, 0, 0, 0, 1]).await.unwrap();
                 kept.push(send);
-                "head that is too long"
+                "head that is too large"
             }
             5 => {
                 control.send_datagram(Bytes::new()).unwrap();
@@ -176,7 +176,7 @@ async fn streams_and_datagrams_that_no_peer_makes_end_the_connection() {
             }
             _ => {
                 control.send_datagram(Bytes::from_static(b"\x63x")).unwrap();
-                "service 99 is not served"
+                "service 99 is not available"
             }
         };
         let (_, reason) = closed(&conn).await;
@@ -191,7 +191,7 @@ async fn a_data_connection_with_another_certificate_is_refused() {
     victim.net.open();
     let (_, control) = stranger(&authority, &victim).await;
     let _data = greet(&authority, &control, as_node_one(&authority)).await;
-    victim.sees_error(ONE, "shows another certificate").await;
+    victim.sees_error(ONE, "presented a different certificate").await;
 }
 
 /// Whoever has a certificate may speak, but not without end before its hello.
@@ -204,7 +204,7 @@ async fn a_hello_that_is_none_or_never_comes_is_refused() {
     let (mut send, _recv) = conn.open_bi().await.unwrap();
     send.write_all(b"GET / HTTP/1.1\r\n").await.unwrap();
     let (code, reason) = closed(&conn).await;
-    assert!(reason.contains("does not begin as"), "{reason}");
+    assert!(reason.contains("wrong magic bytes"), "{reason}");
     assert_eq!(code, CloseCode::Refused.into());
 
     let (_, conn) = stranger(&authority, &victim).await;
@@ -280,10 +280,10 @@ async fn requests_beyond_the_limit_get_an_error_and_not_a_place() {
     answers.read_exact(&mut first).await.unwrap();
     assert_eq!(first[..2], [CALLS, FrameKind::Failure as u8]);
     assert_eq!(first[13..], too_many.to_le_bytes());
-    // One that is answered makes room for another.
+    // Replying to one request frees capacity for another.
     victim.next_request().await.2.send(&note(2), Bytes::new());
     let mut next = vec![0; 2];
-    let text = "too many of its requests wait for an answer";
+    let text = "too many pending requests";
     answers.read_exact(&mut vec![0; text.len()]).await.unwrap();
     answers.read_exact(&mut next).await.unwrap();
     assert_eq!(next[0], FrameKind::Reply as u8);

@@ -48,7 +48,7 @@ async fn a_new_peer_is_connected_and_one_removed_is_cut_off_at_once_and_told() {
     let error = one.net.send(THREE, ServiceId::Calls, &note(1), Bytes::new()).unwrap_err();
     assert_eq!(error, SendError::Down(THREE, "it was removed from the cluster".into()));
     assert!(!two.net.was_removed());
-    three.sees_error(ONE, "n1 cut this node off: n3 was removed from the cluster").await;
+    three.sees_error(ONE, "n1 disconnected this node: n3 was removed from the cluster").await;
     assert!(three.net.was_removed());
     drop(unanswered);
     // The others keep their connections.
@@ -62,7 +62,7 @@ async fn a_removed_node_that_dials_is_refused_and_may_come_back_when_it_is_added
     let (one, two) = authority.pair().await;
     let before = two.sees_up(ONE).await;
     knows(&two, &[]);
-    one.sees_error(TWO, "n2 refused this node: n1 was removed from the cluster").await;
+    one.sees_error(TWO, "n2 rejected this node: n1 was removed from the cluster").await;
     assert!(one.net.was_removed());
     knows(&two, &[&one]);
     assert!(two.sees_up(ONE).await.link > before.link);
@@ -134,7 +134,7 @@ async fn a_revoked_key_loses_its_connection_at_once_and_does_not_come_back() {
         assert!(matches!(error, SendError::Down(..)), "{error}");
         assert_eq!(pending.await.unwrap().unwrap_err(), RequestError::Lost(id));
         drop(unanswered);
-        let text = "shows a certificate whose key is not registered for it";
+        let text = "presented a certificate with an unregistered key";
         judge.sees_error(id, text).await;
         loser.sees_error(judge.id, text).await;
         // It was the key, and nothing else.
@@ -152,7 +152,7 @@ async fn a_certificate_of_the_authority_with_an_unregistered_key_is_refused() {
         let judge = TestNode::start(authority.setup(judge, &[thief.id.0]));
         knows_by(&judge, &thief, &[owner.identity.key().unwrap()]);
         introduce(&judge, &thief);
-        let text = "shows a certificate whose key is not registered for it";
+        let text = "presented a certificate with an unregistered key";
         judge.sees_error(thief.id, text).await;
         thief.sees_error(judge.id, text).await;
         assert!(judge.net.peers().borrow()[&thief.id].up.is_none());
@@ -233,7 +233,7 @@ async fn keys_and_the_authority_are_rotated_under_traffic() {
         task.abort();
     }
 
-    // Who comes with a certificate of the authority before is refused now.
+    // A node with a certificate from the old CA is now rejected.
     let late = TestNode::start(old.setup(3, &[1]));
     late.net.set_peer_addr(ONE, addr_1);
     nets[0]
@@ -260,9 +260,9 @@ async fn a_new_key_is_not_taken_for_somebody_elses_connection() {
     knows_by(&one, &thief, &[before, after]);
     owner.net.set_peer_addr(ONE, one.net.local_addr());
     owner.net.set_identity(fresh).unwrap();
-    let refused = owner.net.renew(Instant::now()).await;
-    assert_eq!(refused.len(), 1, "{refused:?}");
-    assert!(refused[0].1.contains("another connection's end"), "{refused:?}");
+    let failures = owner.net.renew(Instant::now()).await;
+    assert_eq!(failures.len(), 1, "{failures:?}");
+    assert!(failures[0].1.contains("for a different connection"), "{failures:?}");
     knows_by(&one, &thief, &[after]);
-    thief.sees_error(ONE, "n1 cut this node off: the key that n2 showed").await;
+    thief.sees_error(ONE, "n1 disconnected this node: the key that n2 presented").await;
 }

@@ -1,4 +1,4 @@
-//! The control plane keeps its time whatever the data plane does.
+//! The control plane's latency stays bounded under any data-plane load.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -13,7 +13,7 @@ use crate::net::plane::Plane;
 use crate::net::{Inbound, Peer, Replier, SendError, ServiceId};
 use crate::wire::MalformedMessage;
 
-/// A heartbeat that takes this long may cost a leader its office.
+/// A heartbeat that takes this long may trigger a leader election.
 const LATE: Duration = Duration::from_secs(1);
 static PIECE: [u8; 256 << 10] = [7; 256 << 10];
 
@@ -137,7 +137,7 @@ async fn a_thread_that_waits_for_a_message_receives_it_by_itself() {
     let waiter = std::thread::Builder::new().name("waiter".to_owned()).spawn(waits).unwrap();
     let deadline = soon();
     while one.ask(&two, ServiceId::Calls).await != "waiter" {
-        assert!(Instant::now() < deadline, "the hub's thread takes every packet");
+        assert!(Instant::now() < deadline, "the executor's thread receives every packet");
     }
     over.store(true, Ordering::Release);
     assert!(waiter.join().unwrap());

@@ -1,4 +1,4 @@
-//! Connections that are refused: both ends say why.
+//! Rejected connections: both nodes report the reason.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ async fn a_dialer_with_a_foreign_certificate_is_refused() {
     let one = TestNode::start(setup);
     let two = TestNode::start(authority.setup(2, &[1]));
     introduce(&one, &two);
-    let error = one.sees_error(TWO, "n2 refused this node's TLS").await;
+    let error = one.sees_error(TWO, "n2 rejected this node's TLS").await;
     assert!(error.contains("invalid peer certificate"), "{error}");
     two.sees_error(ONE, "invalid peer certificate").await;
 }
@@ -77,9 +77,9 @@ async fn a_node_of_another_cluster_is_refused() {
     let two = liar(authority.setup(2, &[1]), |hello| hello.cluster = ClusterId(7));
     introduce(&one, &two);
     let ours = authority.0.cluster();
-    let text = format!("n1 belongs to cluster {ours}, n2 to cluster {}", ClusterId(7));
-    one.sees_error(TWO, &format!("n2 refused this node: {text}")).await;
-    two.sees_error(ONE, &format!("refused by this node: {text}")).await;
+    let text = format!("n1 belongs to cluster {ours}, but n2 belongs to cluster {}", ClusterId(7));
+    one.sees_error(TWO, &format!("n2 rejected this node: {text}")).await;
+    two.sees_error(ONE, &format!("rejected by this node: {text}")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -90,21 +90,23 @@ async fn a_node_that_speaks_no_common_protocol_is_refused() {
     let two = TestNode::start(authority.setup(2, &[1]));
     introduce(&one, &two);
     let known = format!("{PROTOCOL_MIN} to {PROTOCOL_MAX}");
-    let text = format!("n1 speaks protocol 98 to 99, n2 speaks {known}: upgrade the older one");
-    one.sees_error(TWO, &format!("n2 refused this node: {text}")).await;
-    two.sees_error(ONE, &format!("refused by this node: {text}")).await;
+    let text = format!(
+        "n1 supports protocol versions 98 to 99, but n2 supports {known}; upgrade the older node"
+    );
+    one.sees_error(TWO, &format!("n2 rejected this node: {text}")).await;
+    two.sees_error(ONE, &format!("rejected by this node: {text}")).await;
 }
 
-/// The dialer refuses, here: the one that was dialed lies.
+/// Here the dialer rejects the connection, because the accepting node misreports its id.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_claims_to_be_another_is_refused() {
     let authority = TestAuthority::new();
     let one = TestNode::start(authority.setup(1, &[2, 3]));
     let two = liar(authority.setup(2, &[1]), |hello| hello.node = NodeId(3));
     introduce(&one, &two);
-    let text = "n3 shows a certificate of n2.";
-    one.sees_error(TWO, &format!("refused by this node: {text}")).await;
-    two.sees_error(ONE, &format!("n1 refused this node: {text}")).await;
+    let text = "n3 presented a certificate issued to n2.";
+    one.sees_error(TWO, &format!("rejected by this node: {text}")).await;
+    two.sees_error(ONE, &format!("n1 rejected this node: {text}")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -119,7 +121,7 @@ async fn a_process_of_an_older_life_is_refused_while_the_newer_one_stays() {
     let up = two.sees_up(ONE).await;
     old.net.set_peer_addr(TWO, two.net.local_addr());
     old.net.open();
-    let text = "n2 refused this node: n1 comes in incarnation i1, and i2 was seen";
+    let text = "n2 rejected this node: n1 connected with stale incarnation i1, but i2";
     old.sees_error(TWO, text).await;
     assert_eq!(two.sees_up(ONE).await, up);
 }
@@ -154,10 +156,10 @@ async fn a_node_that_is_not_configured_is_refused_and_both_log_it() {
     let one = TestNode::start(authority.setup(1, &[2]));
     let two = TestNode::start(authority.setup(2, &[3]));
     introduce(&one, &two);
-    let text = "n1 is no member of the cluster that n2 knows";
-    one.sees_error(TWO, &format!("n2 refused this node: {text}")).await;
+    let text = "n1 is not a cluster member known to n2";
+    one.sees_error(TWO, &format!("n2 rejected this node: {text}")).await;
     let read = || String::from_utf8(log.0.lock().clone()).unwrap();
-    let both = [format!("n2 refused this node: {text}"), format!("refused by this node: {text}")];
+    let both = [format!("n2 rejected this node: {text}"), format!("rejected by this node: {text}")];
     // The state of the peer is told before the line is written.
     let until = Instant::now() + Duration::from_secs(10);
     while !both.iter().all(|line| read().contains(line)) {
