@@ -64,7 +64,7 @@ fn a_function_is_uploaded_listed_called_and_removed() {
     let wasm = guest("args");
     let wasm = wasm.to_str().expect("a path");
     let said = ok(&["upload", "bob/args", wasm, "--memory", "64MiB", "--policy", "spread"]);
-    assert!(said.starts_with("uploaded bob/args: version "), "{said}");
+    assert!(said.starts_with("Uploaded bob/args: version "), "{said}");
     let table = ok(&["functions", "bob"]);
     assert!(table.starts_with("FUNCTION") && table.contains("64MiB"), "{table}");
     assert_eq!(table.lines().count(), 2, "{table}");
@@ -77,7 +77,7 @@ fn a_function_is_uploaded_listed_called_and_removed() {
     let again = json(&["upload", "bob/args", wasm]);
     assert_eq!(again["policy"], "bin-pack");
 
-    assert_eq!(ok(&["delete", "bob/args"]), "deleted bob/args\n");
+    assert_eq!(ok(&["delete", "bob/args"]), "Deleted bob/args\n");
     fails(&["delete", "bob/args"], 122, "FAASM_ENOENT");
     let said = fails(&["invoke", "bob/args"], 122, "bob/args");
     assert!(said.starts_with("faasm: error: "), "{said}");
@@ -181,7 +181,7 @@ fn a_call_that_lives_is_listed_and_cancelled() {
     let calls = calls["calls"].as_array().expect("a list");
     assert!(calls.iter().any(|c| c["call"] == call && c["function"] == "alice/sleep"));
     fails(&["output", call], 122, "FAASM_EAGAIN");
-    assert_eq!(ok(&["cancel", call]), format!("cancelled {call}\n"));
+    assert_eq!(ok(&["cancel", call]), format!("Cancelled {call}\n"));
     let status = ok(&["status", call, "--wait", "10s"]);
     assert!(status.contains("FAASM_ECANCELLED"), "{status}");
     assert_eq!(json(&["cancel", call])["cancelled"], call);
@@ -195,8 +195,8 @@ fn the_cluster_and_its_nodes_are_shown() {
     let node = &status["nodes"][0];
     assert_eq!((&node["node"], &node["ready"]), (&Value::from("n1"), &Value::from(true)));
     assert_eq!(node["pid"], CLUSTER.pid(1).as_raw_nonzero().get());
-    assert!(ok(&["cluster", "up"]).starts_with("The cluster is up already."));
-    fails(&["cluster", "up", "--nodes", "3"], 120, "1 nodes, not 3");
+    assert!(ok(&["cluster", "up"]).starts_with("The cluster is already running."));
+    fails(&["cluster", "up", "--nodes", "3"], 120, "1 node, not 3");
     let table = ok(&["nodes"]);
     assert!(table.contains("leader n1"), "{table}");
     assert_eq!(json(&["nodes"])["nodes"][0]["leader"], true);
@@ -215,7 +215,7 @@ fn errors_say_what_to_do() {
     let dir = none.path().to_str().expect("a path");
     fails(&["--data-dir", dir, "ps"], 121, "faasm cluster up --data-dir");
     fails(&["--data-dir", dir, "cluster", "status"], 125, "faasm cluster up --data-dir");
-    fails(&["--cluster", "http://127.0.0.1:9", "ps"], 121, "does not answer");
+    fails(&["--cluster", "http://127.0.0.1:9", "ps"], 121, "no response from");
     fails(&["--cluster", "127.0.0.1:9", "ps"], 120, "http://HOST:PORT");
     fails(&["invoke", "nobody"], 120, "nobody");
     fails(&["upload", "alice/x", "/no/such.wasm"], 125, "/no/such.wasm");
@@ -297,7 +297,7 @@ fn a_cluster_on_the_addresses_of_another_one_does_not_start() {
     std::fs::write(&file, format!("name = \"second\"\n[[nodes]]{nodes}")).expect("written");
     let (file, data) = (file.to_str().expect("a path"), dir.path().join("data"));
     let data = data.to_str().expect("a path");
-    let taken = format!("is taken by the cluster in {}", CLUSTER.dir().display());
+    let taken = format!("is in use by the cluster in {}", CLUSTER.dir().display());
     fails(&["cluster", "up", "--config", file, "--data-dir", data], 125, &taken);
     // The other one answers there, and is neither taken for this one nor told its token.
     let status = CLUSTER.faasm(&["cluster", "status", "--data-dir", data]);

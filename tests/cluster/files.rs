@@ -79,7 +79,7 @@ fn folders_go_to_the_cluster_and_come_back_as_they_were() {
     let (source, target) = (from.to_str().expect("a path"), to.to_str().expect("a path"));
 
     let said = ok(&cluster, 1, &["files", "put", source, "alice/data/in"]);
-    assert!(said.starts_with("3 files with 19.1MiB "), "{said}");
+    assert!(said.starts_with("Uploaded 3 files (19.1MiB) "), "{said}");
     ok(&cluster, 2, &["files", "get", "-r", "alice/data/in", target]);
     assert!(
         listed(&from) == listed(&to),
@@ -102,7 +102,7 @@ fn folders_go_to_the_cluster_and_come_back_as_they_were() {
     ok(&cluster, 2, &["files", "cp", "-r", "alice/data/in/sub", "alice/kept"]);
     ok(&cluster, 3, &["files", "rm", "-r", "alice/data"]);
     let usage = ok(&cluster, 1, &["files", "du", "alice"]);
-    assert_eq!(usage, "19.1MiB in 3 files, 3 folders and 0 links\n");
+    assert_eq!(usage, "19.1MiB in 3 files, 3 directories and 0 links\n");
     let part = cluster.ask(2, "GET /v1/files/alice/kept/long", b"");
     assert!(part.body == long && part.header("etag").starts_with('"'));
 

@@ -25,7 +25,7 @@ fn a_cluster_on_loopback_is_open_until_it_has_a_user() {
     let wrong = Person { cluster: &cluster, name: "admin".into(), token: "faasm_00".into() };
     assert_eq!(wrong.ask(1, "GET /v1/nodes", b"").status, 401, "but a wrong one is wrong");
     let shown = cluster.done(&["user", "whoami"]);
-    assert!(shown.starts_with("admin (admin), by token"), "{shown}");
+    assert!(shown.starts_with("admin (admin), authenticated by token"), "{shown}");
 
     cluster.add_user("alice", &[]);
     assert_eq!(cluster.ask(1, "GET /v1/nodes", b"").status, 401);
@@ -101,7 +101,7 @@ fn a_user_has_what_its_quotas_say_and_the_others_are_not_touched() {
     let good = answers.iter().filter(|(status, _)| *status == 200).count();
     assert!((5..40).contains(&good), "{good} of 40 at once");
     let (status, text) = answers.iter().find(|(status, _)| *status != 200).expect("too many");
-    assert!(*status == 429 && text.contains("5 requests a second"), "{status} {text}");
+    assert!(*status == 429 && text.contains("request rate quota (5 per second"), "{status} {text}");
     for _ in 0..20 {
         assert_eq!(erin.ask(1, "GET /v1/whoami", b"").status, 200);
     }

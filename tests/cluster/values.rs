@@ -73,7 +73,7 @@ fn values_are_written_and_read_through_any_node() {
 
     conditions(&cluster);
     refused(&cluster, 1, &["state", "get", "alice/none"], "FAASM_ENOENT");
-    assert_eq!(ok(&cluster, 3, &["state", "rm", "alice/a"]), "deleted alice/a\n");
+    assert_eq!(ok(&cluster, 3, &["state", "rm", "alice/a"]), "Deleted alice/a\n");
     refused(&cluster, 1, &["state", "info", "alice/a"], "FAASM_ENOENT");
 }
 
@@ -84,7 +84,7 @@ fn conditions(cluster: &Processes) {
     assert_eq!(ok(cluster, 1, &["state", "get", "alice/pipe"]), "of a pipe");
     put(cluster, 1, &["state", "put", "alice/empty", "-"], b"").expect("made");
     assert_eq!(ok(cluster, 2, &["state", "get", "alice/empty", "--len", "5"]), "");
-    refused(cluster, 2, &["state", "get", "alice/empty", "--offset", "1"], "none of them");
+    refused(cluster, 2, &["state", "get", "alice/empty", "--offset", "1"], "range is outside the content");
     let again = put(cluster, 2, &["state", "put", "alice/n", "-", "--if-none-match", "*"], b"two");
     assert!(again.expect_err("made twice").contains("If-None-Match"));
     let info = json(cluster, 3, &["state", "info", "alice/n"]);

@@ -171,7 +171,7 @@ fn the_machine_itself_uses_a_cluster_of_namespaces_as_the_script_says() {
     assert!(by_folder.contains("--data-dir") && by_address.contains("FAASM_CA="), "{shown}");
     // Once for each of the two ways.
     assert_eq!(shown.matches("10.77.0.2:7101").count(), 2, "{shown}");
-    assert_eq!(shown.matches("has a way to 10.77.0.0/24 already").count(), 1, "{shown}");
+    assert_eq!(shown.matches("already has a route to 10.77.0.0/24").count(), 1, "{shown}");
     assert!(shown.contains("link/loopback") && !shown.contains("link/ether"), "{shown}");
 }
 
@@ -264,7 +264,7 @@ fn a_cluster_is_installed_started_kept_and_stopped_over_ssh() {
         (!Path::new(&format!("/proc/{}/exe", pids[1])).exists()).then_some(())
     });
     let again = ssh.up();
-    assert_eq!(again.matches("the node runs already").count(), 2, "{again}");
+    assert_eq!(again.matches("the node is already running").count(), 2, "{again}");
     assert_eq!((ssh.pid(1), ssh.pid(3)), (pids[0].clone(), pids[2].clone()));
     assert_ne!(ssh.pid(2), pids[1]);
 
@@ -292,16 +292,16 @@ fn a_hosts_file_that_is_wrong_says_where() {
     let dir = tempfile::tempdir().expect("a folder");
     let file = dir.path().join("hosts");
     for (lines, wanted) in [
-        ("", "names no host"),
-        ("# only this\n", "names no host"),
-        ("10.0.0.1\n-oProxyCommand=x\n", "line 2: no destination"),
-        ("a;b\n", "line 1: no destination"),
-        ("10.0.0.1 22x\n", "line 1: no port"),
-        ("10.0.0.1 22 10.0.0.x\n", "line 1: no address"),
-        ("10.0.0.1 22 - relative\n", "line 1: no absolute path"),
-        ("10.0.0.1 22 - /a/$(id)\n", "line 1: no absolute path"),
-        ("10.0.0.1 22 - /a b\n", "line 1: more than four words"),
-        ("no-such-host.invalid\n", "line 1: no-such-host.invalid has no address"),
+        ("", "lists no hosts"),
+        ("# only this\n", "lists no hosts"),
+        ("10.0.0.1\n-oProxyCommand=x\n", "line 2: invalid destination"),
+        ("a;b\n", "line 1: invalid destination"),
+        ("10.0.0.1 22x\n", "line 1: invalid port"),
+        ("10.0.0.1 22 10.0.0.x\n", "line 1: invalid address"),
+        ("10.0.0.1 22 - relative\n", "line 1: invalid absolute path"),
+        ("10.0.0.1 22 - /a/$(id)\n", "line 1: invalid absolute path"),
+        ("10.0.0.1 22 - /a b\n", "line 1: more than four fields"),
+        ("no-such-host.invalid\n", "line 1: cannot resolve no-such-host.invalid"),
     ] {
         fs::write(&file, lines).expect("written");
         for script in ["up", "down"] {

@@ -310,11 +310,11 @@ fn a_drained_node_takes_calls_again_and_a_removed_one_does_not_come_back() {
     }
     let refused = cluster.try_ask(&cluster.base("n2"), line, b"").expect("an answer");
     assert_eq!((refused.status, refused.code().as_str()), (503, "FAASM_EUNAVAILABLE"));
-    assert!(refused.text().contains("n2 drains"), "{}", refused.text());
+    assert!(refused.text().contains("n2 is draining"), "{}", refused.text());
     cluster.done("n1", &["nodes", "undrain", "n2"]);
     assert_eq!(cluster.ask("n1", pinned, b"").node(), "n2");
     let last = cluster.done("n1", &["nodes", "remove", "n2", "--timeout", "20s"]);
-    assert_eq!(last, "n2 is removed");
+    assert_eq!(last, "Node n2 is removed");
     assert!(cluster.ended("n2").success());
     let (status, log) = cluster.ends("n2", &[]);
     assert!(log.contains("removed from the cluster"), "{status}: {log}");

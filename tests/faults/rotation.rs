@@ -79,7 +79,7 @@ fn certificates_and_the_authority_are_replaced_under_load_and_a_node_that_was_do
         let gone = || certs(cluster).nodes.iter().any(|node| !node.live).then_some(());
         wait_for("n3 is down", Duration::from_secs(20), gone);
         let text = faasm(cluster, &["cert", "rotate", "--authority"]);
-        assert!(text.contains("n3 follow"), "{text}");
+        assert!(text.contains("n3 will switch"), "{text}");
         assert!(certs(cluster).replacing);
         more();
         cluster.restart();
@@ -120,7 +120,7 @@ fn clients_over_tls_follow_a_new_authority_or_are_told_and_old_join_tokens_are_v
     });
 
     let text = faasm(&cluster, &["cert", "rotate", "--authority"]);
-    assert!(text.contains("join tokens are void") && text.contains("faasm cert ca"), "{text}");
+    assert!(text.contains("join tokens are no longer valid") && text.contains("faasm cert ca"), "{text}");
     // While the one before vouches for the new one, who only knows that one gets in.
     assert_eq!(elsewhere(&["nodes"]), (true, String::new()));
     wait_for("the authority before is not trusted", PATIENCE, || {
@@ -142,7 +142,7 @@ fn clients_over_tls_follow_a_new_authority_or_are_told_and_old_join_tokens_are_v
     let home_text = home.to_str().expect("UTF-8");
     let output = cluster.faasm(&[&joins[..], &ports, &[home_text]].concat());
     let error = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && error.contains("voids all join tokens"), "{error}");
+    assert!(!output.status.success() && error.contains("invalidates all join tokens"), "{error}");
     for left in [old, home] {
         let _gone = std::fs::remove_file(&left).or_else(|_| std::fs::remove_dir_all(&left));
     }

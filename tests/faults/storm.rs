@@ -121,7 +121,7 @@ fn no_panic(cluster: &Processes, node: usize) {
     let log = cluster.dir().join(format!("n{node}/node.log"));
     let text = std::fs::read_to_string(log).expect("a log");
     let bad = |line: &&str| {
-        ["panicked", "a task of the connection failed", "cannot go on", "is restarted"]
+        ["panicked", "fatal error; stopping", "a connection task panicked", "cannot continue", "a network task failed"]
             .iter()
             .any(|word| line.contains(word))
     };

@@ -410,7 +410,7 @@ fn programs_of_newer_cplusplus_compile_and_link() {
 #[test]
 fn all_that_the_cplusplus_library_throws_can_be_caught() {
     let toolchain = faasm_cc().arg("--print-toolchain").output().unwrap();
-    if String::from_utf8_lossy(&toolchain.stdout).contains("all exceptions") {
+    if String::from_utf8_lossy(&toolchain.stdout).contains("full C++ exceptions") {
         Ranks::new().passes("library/throws", 1);
     }
 }

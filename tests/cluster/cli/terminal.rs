@@ -59,7 +59,7 @@ fn prints_are_seen_and_followed_while_the_call_runs() {
     let mut logs = CLUSTER.command(&["logs", "-f", &call]).stdout(Stdio::piped()).spawn().unwrap();
     let mut logged = BufReader::new(logs.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert_eq!(logged.next().unwrap(), "before");
-    assert_eq!(ok(&["cancel", &call]), format!("cancelled {call}\n"));
+    assert_eq!(ok(&["cancel", &call]), format!("Cancelled {call}\n"));
     assert_eq!(invoke.wait().unwrap().code(), Some(123));
     assert!(logs.wait().unwrap().success());
 }

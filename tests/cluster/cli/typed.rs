@@ -62,7 +62,7 @@ fn a_token_and_an_authority_are_taken_as_windows_saves_them() {
         json(&["user", "whoami", "--cluster", &url, "--token", name(&token), "--ca", name(&ca)]);
     assert_eq!(me["user"], "admin");
     fails(&["ps", "--token", "./no.token"], 125, "./no.token");
-    fails(&["ps", "--ca", name(&from_windows(&read("ca/ca.pem")[..99]))], 125, "cut off");
+    fails(&["ps", "--ca", name(&from_windows(&read("ca/ca.pem")[..99]))], 125, "truncated");
 }
 
 #[test]
@@ -94,9 +94,9 @@ fn what_is_too_large_is_refused_by_its_size() {
 #[test]
 fn a_program_that_is_missing_is_called_a_file() {
     for (program, code) in [("./nope", 120), ("nope", 120), ("/a/b/c", 120), ("b/x.wasm", 122)] {
-        fails(&["mpirun", "-n", "1", program], code, &format!("there is no file {program}"));
+        fails(&["mpirun", "-n", "1", program], code, &format!("file {program} not found"));
     }
-    fails(&["mpirun", "-n", "1", "."], 120, "is a folder");
+    fails(&["mpirun", "-n", "1", "."], 120, "is a directory");
     for line in [&["invoke", "./x.wasm"][..], &["state", "get", "../x"], &["files", "get", "/x"]] {
         fails(line, 120, "is a path on this machine");
     }
@@ -106,7 +106,7 @@ fn a_program_that_is_missing_is_called_a_file() {
 fn cancelling_what_has_ended_says_how_it_ended() {
     let call = ok(&["invoke", "alice/exit_code", "--async", "--", "7"]);
     ok(&["status", &call, "--wait", "20s"]);
-    assert!(ok(&["cancel", &call]).ends_with(" has ended already, with result 7\n"));
+    assert!(ok(&["cancel", &call]).ends_with(" has already completed with result 7\n"));
 }
 
 #[test]
@@ -136,15 +136,15 @@ fn the_directory_of_one_node_says_what_it_is() {
     wait_for("it is up", PATIENCE, || {
         CLUSTER.faasm(&cluster("status")).status.success().then_some(())
     });
-    fails(&cluster("up"), 125, "It runs as process");
-    let said = fails(&cluster("down"), 125, "that `faasm node` runs");
+    fails(&cluster("up"), 125, "It is running as process");
+    let said = fails(&cluster("down"), 125, "a standalone node");
     shell(said.split('`').find(|text| text.starts_with("kill ")).expect("how to stop it"));
     assert!(node.wait().expect("it ends").success());
-    fails(&cluster("status"), 121, &format!("`faasm node --data-dir {dir}` starts it"));
+    fails(&cluster("status"), 121, &format!("start it with `faasm node --data-dir {dir}`"));
 
     let whole = CLUSTER.dir().to_str().expect("a path");
     fails(&["cluster", "down", "--data-dir", &format!("{whole}/n1")], 125, "of a local cluster");
-    fails(&["node", "--data-dir", whole], 120, "a whole cluster");
+    fails(&["node", "--data-dir", whole], 120, "contains a local cluster");
 }
 
 #[test]

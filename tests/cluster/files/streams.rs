@@ -55,7 +55,7 @@ fn large_download_that_breaks_off_fails_in_curl_and_in_the_cli() {
         crate::common::processes::wait_for("the downloads", limit, all_begun);
         cluster.kill(1);
         clients.into_iter().for_each(|curl| assert_eq!(curl.join().unwrap(), "failed\n"));
-        assert!(cli.join().unwrap().unwrap_err().1.contains("broke off"));
+        assert!(cli.join().unwrap().unwrap_err().1.contains("download interrupted"));
     });
     assert!(!has_begun("cli"), "no partial file should remain");
 }

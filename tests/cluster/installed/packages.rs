@@ -62,7 +62,7 @@ fn bash_completes_and_every_command_has_a_man_page() {
     home.ok("man --dir pages");
     let page = fs::read_to_string(home.path("pages/faasm-cluster-up.1")).unwrap();
     assert!(page == home.ok("man cluster up") && page.contains(r"\-\-nodes"), "{page}");
-    home.fails("man cluster sideways", 120, "no command");
+    home.fails("man cluster sideways", 120, "unknown command");
 }
 
 #[test]

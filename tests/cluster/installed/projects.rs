@@ -17,7 +17,7 @@ fn new_projects_run_without_a_cluster() {
     let trapped = home.faasm("run trap.c").output().unwrap();
     assert_eq!(trapped.status.code(), Some(123));
     assert!(!String::from_utf8_lossy(&trapped.stderr).contains("faasm status"), "its node is gone");
-    home.fails("new hello --lang mpi", 125, "exists already");
+    home.fails("new hello --lang mpi", 125, "already exists");
     home.ok("new job --lang mpi");
     assert!(home.ok("run job -n 3").contains("The ranks add up to 3\n"));
     home.fails("run hello --data-dir nowhere", 121, "nowhere");
@@ -46,14 +46,14 @@ fn a_manifest_says_how_to_build_and_upload() {
     assert_eq!(succeeds(home.faasm("run").current_dir(home.path("p/src"))), "b c\n");
 
     home.write("p/faasm.toml", "build.command = '\"$CC\" -DWHAT=__FILE__ src/a.c -o p.wasm'");
-    assert!(home.ok("build p").starts_with("built p/p.wasm"));
+    assert!(home.ok("build p").starts_with("Built p/p.wasm"));
     for (manifest, code, words) in [
         ("", 125, "WHAT"),
         ("nmae = 'x'", 120, "nmae"),
-        ("upload.memroy = 1", 120, "use memory"),
+        ("upload.memroy = 1", 120, "expected one of memory"),
         ("upload.memory = 'much'", 120, "much"),
         ("build.sources = ['gone.c']", 125, "gone.c"),
-        ("build = { command = 'true', module = 'q.wasm' }", 125, "did not make"),
+        ("build = { command = 'true', module = 'q.wasm' }", 125, "did not create"),
     ] {
         home.write("p/faasm.toml", manifest);
         home.fails("build p", code, words);
@@ -89,9 +89,9 @@ fn dev_follows_saves_through_errors_and_endless_calls() {
     };
     shows("built and uploaded");
     save("misspelt;");
-    shows("the build of p failed");
+    shows("failed to build p");
     save(r#"printf("called as %s\n", v[1]); return 3;"#);
-    let log = shows("ended with 3");
+    let log = shows("exited with code 3");
 
     let hint = log.lines().find_map(|line| line.split_once("call it with: ")).unwrap().1;
     let hint = shlex::split(hint).unwrap();

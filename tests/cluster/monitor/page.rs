@@ -100,7 +100,7 @@ fn find_who_holds_a_lock(browser: &Browser) {
     browser.press("6");
     browser.expect(1, "h2", MARKUP);
     let waiter = lock(0);
-    browser.expect(1, "tbody tr", &format!("waits to write{}", &holder[..8]));
+    browser.expect(1, "tbody tr", &format!("waiting to write{}", &holder[..8]));
     browser.click("h2 a");
     browser.expect(1, ".bytes", MARKUP);
     browser.expect(0, "#made", "");
@@ -126,7 +126,7 @@ fn over_tls_the_page_asks_for_a_token_and_shows_a_user_only_its_own() {
     }
     browser.open(&format!("{}/#/functions", cluster.base(1)));
     browser.type_into("[name=token]", &format!("wrong{ENTER}"));
-    browser.expect(1, "[role=alert]", "The token is wrong");
+    browser.expect(1, "[role=alert]", "The token is invalid");
     browser.press(&format!(" {} {ENTER}", alice.token));
     browser.expect(1, "tbody tr", "alice/mine");
     browser.expect(0, "tbody tr", "other");

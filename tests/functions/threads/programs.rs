@@ -143,7 +143,7 @@ fn the_option_for_threads_may_be_given_only_to_compile_or_only_to_link() {
     archive.current_dir(project.folder.path()).args(["rcs", "libpart.a", "part.o"]);
     assert!(archive.status().unwrap().success());
     let said = project.cc("main.o -L. -lpart -lpthread");
-    assert!(said.contains("libpart.a(part.o) is compiled again"), "{said}");
+    assert!(said.contains("recompiling libpart.a(part.o)"), "{said}");
     project.prints("counted 1");
     assert_eq!(project.cc("main.o part.o -pthread"), "", "it is compiled again only once");
     project.prints("counted 1");
@@ -161,7 +161,7 @@ fn an_object_whose_source_has_changed_is_not_compiled_again() {
     assert!(said.contains("part.o was compiled without -pthread"), "{said}");
 
     let said = project.cc("main.c part.o -lpthread");
-    assert!(said.contains("will have one thread: part.o was compiled without"), "{said}");
+    assert!(said.contains("be single-threaded: part.o was compiled without"), "{said}");
     project.prints("one thread");
 }
 
@@ -183,7 +183,7 @@ fn a_toolchain_without_threads_warns_and_builds_for_one() {
     let project = Project::new();
     let built = project.try_cc("-pthread -fopenmp main.c part.c", &[("FAASM_TOOLCHAIN", "debian")]);
     let said = String::from_utf8_lossy(&built.stderr);
-    assert!(built.status.success() && said.contains("has no libc for threads"), "{said}");
+    assert!(built.status.success() && said.contains("has no libc with thread support"), "{said}");
     project.prints("one thread");
 }
 
@@ -200,7 +200,7 @@ fn a_program_that_loads_libraries_does_without_the_threads_of_openmp() {
     assert!(!project.shares_memory(), "it makes no thread");
     project.cc("-fopenmp -c loads.c");
     let said = project.cc("-fopenmp loads.o -ldl");
-    assert!(said.contains("since it refers to dlopen"), "{said}");
+    assert!(said.contains("because it uses dlopen"), "{said}");
     project.prints("1 and 1");
     assert!(project.try_cc("loads.o", &[("FAASM_CC_THREADS", "yes")]).status.success());
     assert!(project.shares_memory());

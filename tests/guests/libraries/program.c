@@ -62,7 +62,7 @@ static void uses_it(void)
     CHECK(dladdr(value, &about) != 0 && strcmp(about.dli_sname, "plugin_value") == 0);
     CHECK(dladdr(&program_value, &about) != 0 && strcmp(about.dli_sname, "program_value") == 0);
     CHECK(dlclose(plugin) == 0 && noted("e"));
-    CHECK(dlclose(plugin) == -1 && says("no open library") && dlsym(plugin, "plugin_run") == NULL);
+    CHECK(dlclose(plugin) == -1 && says("invalid library handle") && dlsym(plugin, "plugin_run") == NULL);
 }
 
 static void counts_uses(void)
