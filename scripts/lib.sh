@@ -36,7 +36,7 @@ as_root() {
     elif has sudo; then
         sudo "$@"
     else
-        fail "this needs root, and there is no sudo: $*"
+        fail "this command requires root, and sudo is not installed: $*"
     fi
 }
 
@@ -46,7 +46,7 @@ usage() {
 }
 
 build() {
-    say "Building (the first time some 450 packages; cargo shows how far it is)"
+    say "Building (the first build compiles about 450 packages)"
     # A small test with it: tests turn on features of dependencies, which they would else build again.
     (cd "$repo" && cargo build --workspace --locked --bin faasm --test tidy)
 }

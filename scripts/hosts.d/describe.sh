@@ -42,13 +42,13 @@ describe_cluster() {
         node=$((node + 1))
         if ! grep -qF "quic = \"$(at "$address" $quic_port)\"" "$made" ||
             ! grep -qF "http = \"$(http_of "$address")\"" "$made"; then
-            fail "$data_dir is of a cluster without $address: the hosts of a cluster stay as they were;" \
-                "add a node with \`faasm node --join\`, or take another folder for a new cluster"
+            fail "$data_dir belongs to a cluster without $address, and its host list cannot change;" \
+                "add a node with \`faasm node --join\`, or use another directory for a new cluster"
         fi
         issue_certificate $node "$address"
     done
     [ "$(grep -c '^quic' "$made")" = $# ] ||
-        fail "the cluster in $data_dir has more hosts than $#: take another folder for a new cluster"
+        fail "the cluster in $data_dir has more hosts than $#; use another directory for a new cluster"
 }
 
 # The file comes last: as long as it is missing, there is no cluster.
@@ -98,7 +98,7 @@ say_how() {
     local from=$1 first=$2 from_there=${*:3}
     from_there+=${from_there:+ }
     printf '\nTo use it %s:\n  %s%q nodes --data-dir %q\n' "$from" "$from_there" "$binary" "$data_dir"
-    printf 'or through one node, with nothing but the token and ca.pem:\n'
+    printf 'or through one node, with only the token and ca.pem:\n'
     # shellcheck disable=SC2016 # for the reader's shell
     printf '  export FAASM_CLUSTER=https://%s FAASM_CA=%q FAASM_TOKEN=$(cat %q)\n  %s%q nodes\n' \
         "$(http_of "$first")" "$data_dir/ca/ca.pem" "$data_dir/admin.token" "$from_there" "$binary"

@@ -36,30 +36,30 @@ read_hosts() {
             add_host $number "${words[@]}"
         fi
     done < <(plain_lines)
-    [ ${#destinations[@]} -gt 1 ] || fail "$file names no host"
+    [ ${#destinations[@]} -gt 1 ] || fail "$file lists no hosts"
 }
 
 # add_host LINE DESTINATION [PORT [ADDRESS [DIRECTORY]]]
 add_host() {
     local number=$1 destination=$2 port=${3:--} address=${4:--} directory=${5:--}
-    [ $# -le 5 ] || bad_line "$number" "more than four words"
-    [ ${#destinations[@]} -le $most_hosts ] || fail "$file names more than $most_hosts hosts"
+    [ $# -le 5 ] || bad_line "$number" "more than four fields"
+    [ ${#destinations[@]} -le $most_hosts ] || fail "$file lists more than $most_hosts hosts"
     case $destination in
-    *';'*) bad_line "$number" "no destination: $destination (part words with spaces or commas)" ;;
-    '' | -* | *[!A-Za-z0-9._@:-]*) bad_line "$number" "no destination: $destination" ;;
+    *';'*) bad_line "$number" "invalid destination: $destination (separate fields with spaces or commas)" ;;
+    '' | -* | *[!A-Za-z0-9._@:-]*) bad_line "$number" "invalid destination: $destination" ;;
     *:*:*) ;;
-    *:*) bad_line "$number" "$destination may end with a port or with slots: write a port as the second word" ;;
+    *:*) bad_line "$number" "$destination has an ambiguous suffix (port or slots); put the port in the second field" ;;
     esac
     if [ "$port" = - ]; then port=''; fi
-    case $port in *[!0-9]* | ??????*) bad_line "$number" "no port: $port" ;; esac
+    case $port in *[!0-9]* | ??????*) bad_line "$number" "invalid port: $port" ;; esac
     if [ "$address" = - ]; then address=$(address_of "${destination##*@}"); fi
     case $address in
-    '') bad_line "$number" "${destination##*@} has no address that this machine knows: name it" ;;
-    *[!0-9a-fA-F.:]*) bad_line "$number" "no address: $address" ;;
+    '') bad_line "$number" "cannot resolve ${destination##*@}; specify its address" ;;
+    *[!0-9a-fA-F.:]*) bad_line "$number" "invalid address: $address" ;;
     esac
     if [ "$directory" = - ]; then directory=''; fi
-    case $directory in '') ;; *[!A-Za-z0-9._/-]* | [!/]*) bad_line "$number" "no absolute path: $directory" ;; esac
-    [[ " ${addresses[*]} " != *" $address "* ]] || bad_line "$number" "$address is named twice, and a host runs one node"
+    case $directory in '') ;; *[!A-Za-z0-9._/-]* | [!/]*) bad_line "$number" "invalid absolute path: $directory" ;; esac
+    [[ " ${addresses[*]} " != *" $address "* ]] || bad_line "$number" "$address is listed twice, but a host can run only one node"
     destinations+=("$destination") ports+=("$port") addresses+=("$address") directories+=("$directory")
 }
 

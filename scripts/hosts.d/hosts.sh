@@ -23,11 +23,11 @@ parse_options() {
             esac
             shift
             ;;
-        *) fail "unknown option $1; with --hosts there are --data-dir and --binary, see --help" ;;
+        *) fail "unknown option $1; --hosts accepts only --data-dir and --binary; see --help" ;;
         esac
         shift
     done
-    [ -f "$file" ] || fail "there is no file $file: write one as in cluster/hosts.example"
+    [ -f "$file" ] || fail "$file does not exist; for the format, see cluster/hosts.example"
     local name=${file##*/}
     : "${data_dir:=${XDG_DATA_HOME:-$HOME/.local/share}/faasm-hosts/${name%.*}}"
 }
@@ -59,7 +59,7 @@ find_places() {
         else
             # shellcheck disable=SC2016 # the host's own home
             places+=("$(on_host "$node" 'echo "$HOME/.local/share/faasm-node/files"' </dev/null)") ||
-                fail "n$node: ssh does not get to ${destinations[node]}"
+                fail "n$node: ssh failed to connect to ${destinations[node]}"
         fi
     done
 }
@@ -67,11 +67,11 @@ find_places() {
 hosts_up() {
     local node
     if [ -z "$binary" ]; then
-        say "Building (in release)"
+        say "Building in release mode"
         (cd "$repo" && cargo build --workspace --release --locked)
         binary=${CARGO_TARGET_DIR:-$repo/target}/release/faasm
     fi
-    [ -x "$binary" ] || fail "there is no binary $binary"
+    [ -x "$binary" ] || fail "$binary is not an executable file"
     describe_cluster hosts "${addresses[@]:1}"
     say "Sending files to $(nodes | wc -l) hosts"
     find_places
@@ -82,10 +82,10 @@ hosts_up() {
         install_files "$node" &
         jobs+=($!)
     done
-    for job in "${jobs[@]}"; do wait "$job" || fail "not every host has its files; above is why"; done
+    for job in "${jobs[@]}"; do wait "$job" || fail "failed to send the files to some hosts; see the errors above"; done
     say "Starting the nodes"
     for node in $(nodes); do
-        remote "$node" start </dev/null || fail "n$node does not start on ${destinations[node]}; above is why"
+        remote "$node" start </dev/null || fail "n$node failed to start on ${destinations[node]}; see the errors above"
     done
     wait_until_ready
 }
@@ -111,14 +111,14 @@ install_files() {
     stage_node "$node" "$stage"
     tar -C "$stage" -c . | on_host "$node" \
         "umask 077; mkdir -p $place && rm -rf $place/certs && tar -x --no-same-owner -C $place" ||
-        fail "n$node: ${destinations[node]} does not take files"
+        fail "n$node: failed to send files to ${destinations[node]}"
     rm -rf "$stage"
     if [ "$(on_host "$node" "test ! -f $place/faasm || sha256sum <$place/faasm" </dev/null)" = "$ours" ]; then
         return
     fi
     binary_with_progress "$node" | gzip --fast | on_host "$node" "gzip -d >$place/faasm.new &&
         chmod 0755 $place/faasm.new && mv $place/faasm.new $place/faasm" ||
-        fail "n$node: ${destinations[node]} does not take the binary"
+        fail "n$node: failed to send the binary to ${destinations[node]}"
 }
 
 # The nodes as the first one sees them. From here, as any client, or where the hosts' addresses
@@ -140,7 +140,7 @@ nodes_shown() {
 wait_until_ready() {
     local until=$((SECONDS + ready_seconds)) ready=0 before wanted reached='' shown=$data_dir/nodes.json
     wanted=$(nodes | wc -l)
-    say "Waiting for the election of a leader, and for all nodes to be ready"
+    say "Waiting for a leader election and for all nodes to be ready"
     while [ "$ready" != "$wanted" ]; do
         nodes_shown --json >"$shown" 2>"$shown.errors" || true
         before=$ready
@@ -148,7 +148,7 @@ wait_until_ready() {
         [ "$ready" = "$before" ] || echo "$ready of $wanted nodes are ready" >&2
         if [ $SECONDS -gt $until ]; then
             cat "$shown.errors" >&2
-            fail "only $ready of $wanted nodes are ready after $ready_seconds s: the reason is in the" \
+            fail "only $ready of $wanted nodes are ready after $ready_seconds s; see the" \
                 "logs on the hosts (node.log, or journalctl -u faasm)"
         fi
         sleep 0.2
@@ -160,9 +160,9 @@ wait_until_ready() {
     if [ "$reached" = yes ]; then
         say_how "from this machine" "${addresses[1]}"
     else
-        printf '\nThis machine does not reach %s, where the nodes serve clients; on machines that' "${addresses[1]}"
-        printf ' do, it is used with\ncopies of %s:\n' "$data_dir/{cluster.toml,admin.token,ca/ca.pem}"
-        printf '  faasm nodes --data-dir FOLDER-WITH-THE-COPIES\n'
+        printf '\nThis machine cannot reach %s, where the nodes serve clients. On a machine that' "${addresses[1]}"
+        printf ' can, use\ncopies of %s:\n' "$data_dir/{cluster.toml,admin.token,ca/ca.pem}"
+        printf '  faasm nodes --data-dir DIRECTORY-WITH-THE-COPIES\n'
     fi
 }
 
@@ -172,5 +172,5 @@ hosts_down() {
     for node in $(nodes); do
         remote "$node" stop </dev/null || failed=1
     done
-    [ $failed = 0 ] || fail "not all nodes are down; above is why"
+    [ $failed = 0 ] || fail "failed to stop some nodes; see the errors above"
 }

@@ -25,9 +25,9 @@ make_network() {
     local switch host name
     switch=$(namespace 0)
     ip netns add "$switch" ||
-        fail "this machine allows no network namespaces: a container needs CAP_SYS_ADMIN and" \
-            "CAP_NET_ADMIN for them"
-    ip -n "$switch" link add bridge type bridge || fail "this kernel makes no bridge"
+        fail "this machine does not allow network namespaces; a container needs CAP_SYS_ADMIN and" \
+            "CAP_NET_ADMIN"
+    ip -n "$switch" link add bridge type bridge || fail "failed to create a bridge"
     ip -n "$switch" link set lo up
     ip -n "$switch" addr add "$(address 254)/24" dev bridge
     ip -n "$switch" link set bridge up
@@ -35,7 +35,7 @@ make_network() {
         name=$(namespace $host)
         ip netns add "$name"
         ip link add "port$host" netns "$switch" type veth peer name eth0 netns "$name" ||
-            fail "this kernel makes no veth pairs"
+            fail "failed to create a veth pair"
         ip -n "$switch" link set "port$host" master bridge up
         ip -n "$name" addr add "$(address $host)/24" dev eth0
         ip -n "$name" link set lo up
@@ -55,14 +55,14 @@ attach_machine() {
     local cable net problem
     cable=$(cable) net=$(address 0)/24
     if [ -n "$(ip -4 route show root "$net")" ] || ip -4 route show match "$net" | grep -v '^default' >/dev/null; then
-        problem="this machine has a way to $net already"
+        problem="this machine already has a route to $net"
     elif ! problem=$(lay_cable "$cable" 2>&1); then
         ip link delete "$cable" 2>/dev/null || true
-        problem="this machine gets no address in $net ($problem)"
+        problem="failed to give this machine an address in $net ($problem)"
     else
         return 0
     fi
-    echo "$problem: the hosts are reached by \`exec\` only" >&2
+    echo "$problem; the hosts are reachable only through \`exec\`" >&2
     return 1
 }
 
@@ -95,10 +95,10 @@ check_network() {
     prefix=${prefix:-faasm-}try$$- hosts=1
     if ! problem=$(make_network 2>&1); then
         remove_network
-        fail "namespaces cannot be made here: $problem"
+        fail "failed to create namespaces: $problem"
     fi
     remove_network
-    echo "hosts can be made on this machine"
+    echo "this machine supports network namespaces"
 }
 
 # The bridge's side of a host's cable.

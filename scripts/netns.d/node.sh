@@ -46,7 +46,7 @@ node_state() {
 }
 
 signal_node() {
-    [ "$(node_state "$1")" != dead ] || fail "the node of host $1 is dead: scripts/netns start $1"
+    [ "$(node_state "$1")" != dead ] || fail "the node of host $1 is dead; run scripts/netns start $1"
     kill -"$2" "$(node_pid "$1")"
 }
 
@@ -72,7 +72,7 @@ wait_until_ready() {
                 tail -n 15 "$dir/n$host/node.log" >&2
                 fail "the node of host $host is $(node_state $host), not ready, after" \
                     "$((SECONDS - from)) s;" \
-                    "above is the end of its log"
+                    "the end of its log is shown above"
             fi
             sleep 0.05
         done

@@ -46,9 +46,9 @@ install_packages() {
     if [ ${#missing[@]} -eq 0 ]; then
         return
     fi
-    has apt-get || fail "these packages are missing, and there is no apt-get: ${missing[*]}"
+    has apt-get || fail "these packages are missing, and apt-get is not available: ${missing[*]}"
     say "Installing ${missing[*]}"
     update_lists
     apt_get install --no-install-recommends --no-remove "${missing[@]}" ||
-        fail "could not install: ${missing[*]}. Is there a network?"
+        fail "failed to install ${missing[*]}; check the network connection"
 }

@@ -127,7 +127,7 @@ foreign() {
     -O[4-9]* | -O[1-3][0-9]*) replies=(-O3) ;;
     # Clang would only warn that it does not do what these say.
     -fsingle-precision-constant | -funsigned-bitfields | -fno-signed-bitfields)
-        fail "$1 changes what a program means, and clang does not know it"
+        fail "$1 is not supported by clang, and ignoring it would change the program's behaviour"
         ;;
     -gstabs* | -gcoff* | -gxcoff* | -gvms*) replies=(-g) ;;
     -static | -static-libgcc | -static-libstdc++ | -rdynamic | -pie | -no-pie | -fPIE | -fpie) ;;

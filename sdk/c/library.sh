@@ -18,8 +18,8 @@ build_library() {
         remember_library
         return
     fi
-    mkdir -p "$cache/sdk" 2>/dev/null || fail "cannot write to $cache: set FAASM_CACHE to a folder"
-    if [ -t 2 ]; then echo "faasm-cc: compiling the SDK's library, once for this toolchain" >&2; fi
+    mkdir -p "$cache/sdk" 2>/dev/null || fail "cannot write to $cache; set FAASM_CACHE to a writable directory"
+    if [ -t 2 ]; then echo "faasm-cc: compiling the SDK library (once per toolchain)" >&2; fi
     local throws=no cplusplus=no
     set_compile_flags
     # Built aside and moved into place, so that wrappers that run at once never see half of it.
@@ -61,7 +61,7 @@ build_library() {
         ln -s "$builtins" "$build/resource/lib/wasm32-unknown-wasip1/libclang_rt.builtins.a"
     fi
     mv -T "$build" "$library" 2>/dev/null || rm -rf "$build"
-    [ -e "$library/start.o" ] || fail "the SDK's library could not be put into $library"
+    [ -e "$library/start.o" ] || fail "failed to install the SDK library in $library"
     remember_library
 }
 
@@ -122,6 +122,6 @@ finish_build() {
     for object in "${built[@]}"; do
         [ -e "$object" ] && continue
         rm -rf "$build"
-        fail "the SDK's own $(basename "$object" .o) does not compile with $toolchain"
+        fail "failed to compile $(basename "$object" .o) of the SDK library with $toolchain"
     done
 }

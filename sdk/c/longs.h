@@ -3,7 +3,7 @@
 
 #define FAASM_WARNS                                                                               \
     __attribute__((overloadable,                                                                  \
-                   diagnose_if(1, "a long has 4 bytes here, and 8 in files of most machines: use int64_t", \
+                   diagnose_if(1, "a long has 4 bytes here, but 8 in files from most other machines; use int64_t", \
                                "warning")))
 
 #ifdef __cplusplus

@@ -105,8 +105,8 @@ convert_object() {
     if [ $must = yes ]; then needed[$result]=$name; fi
     if [ ! -e "$cache/objects/$hash" ] || [ "$result" -nt "$cache/objects/$hash" ]; then return; fi
     if [ $((begun++)) = 0 ] && [ "$with" = yes ] && ! asks_what_exists; then
-        echo "faasm-cc: note: $name is compiled again for threads, and so are others like it; -pthread among the" \
-            "options for compiling saves that" >&2
+        echo "faasm-cc: note: recompiling $name and similar objects for threads; compile with -pthread" \
+            "to avoid this" >&2
     fi
     rm -f "$result"
     while [ "$(jobs -rp | wc -l)" -ge "$(nproc)" ]; do wait -n || true; done

@@ -55,8 +55,8 @@ warn() {
 }
 
 warn_of_toolchain() {
-    warn "the program will have one thread: $toolchain has no libc for threads." \
-        "\`faasm setup --toolchain clang-22\` builds one; a wasi-sdk with wasm32-wasip1-threads has one"
+    warn "the program will be single-threaded: $toolchain has no libc with thread support." \
+        "\`faasm setup --toolchain clang-22\` builds one, or use a wasi-sdk with wasm32-wasip1-threads"
 }
 
 # Builds with threads or without, in a process of its own: a program may be linked both ways.
@@ -94,8 +94,8 @@ compile_as_asked() {
 }
 
 link_without_threads() {
-    convert_objects no "$@" || fail "$unconverted was compiled with -fopenmp, which needs threads, and cannot be" \
-        "compiled again, since its sources have changed or are not known: compile it with FAASM_CC_THREADS=no"
+    convert_objects no "$@" || fail "$unconverted was compiled with -fopenmp, which requires threads, and cannot be" \
+        "recompiled because its sources have changed or are unknown; compile it with FAASM_CC_THREADS=no"
     build_with no "${converted[@]}"
 }
 
@@ -106,11 +106,11 @@ link_with_threads() {
         has_threads=yes
         return
     fi
-    local why="$unconverted was compiled without -pthread, and cannot be compiled again, since its sources have"
-    why+=" changed or are not known: compile it with -pthread"
+    local why="$unconverted was compiled without -pthread and cannot be recompiled because its sources have"
+    why+=" changed or are unknown; compile it with -pthread"
     if [ $uses_openmp = yes ] && [ ${#sources[@]} -gt 0 ]; then fail "$why"; fi
     if [ "${FAASM_CC_THREADS:-}" = yes ] || has_objects_with "$threaded_mark" "$@"; then fail "$why"; fi
-    warn "the program will have one thread: $why"
+    warn "the program will be single-threaded: $why"
     build_with no "$@"
 }
 
@@ -126,11 +126,11 @@ keep_dlopen() {
     if ! mentions wasi_thread_start; then
         link_without_threads -w "$@"
     elif mentions __kmpc_fork_call && convert_objects no "$@"; then
-        warn "the program will have one thread, since it refers to dlopen; FAASM_CC_THREADS=yes gives it threads," \
-            "and dlopen fails then"
+        warn "the program will be single-threaded because it uses dlopen; FAASM_CC_THREADS=yes enables threads," \
+            "but makes dlopen fail"
         build_with no -w "${converted[@]}"
     else
-        warn "dlopen fails in a program with threads; FAASM_CC_THREADS=no gives it one thread"
+        warn "dlopen fails in a multithreaded program; set FAASM_CC_THREADS=no to disable threads"
     fi
 }
 
@@ -151,7 +151,7 @@ link_as_asked() {
         if [ -z "$threaded_library" ]; then
             warn_of_toolchain
         elif [ $uses_openmp = yes ] || creates_threads; then
-            warn "$out will have one thread: shared libraries and their programs have no more. Link statically"
+            warn "$out will be single-threaded: shared libraries do not support threads; link statically instead"
         fi
     elif [ "${FAASM_CC_THREADS:-}" = yes ]; then
         link_with_threads "$@"

@@ -1,4 +1,4 @@
-//! The input and output of this call, and the calls that it makes.
+//! The input and output of this call, and chained calls.
 
 use std::time::Duration;
 
@@ -15,16 +15,16 @@ pub fn input() -> Vec<u8> {
     }
 }
 
-/// Makes these bytes the output of this call; the last ones count. More than the function's limit
-/// (64 MiB unless set at upload) end the call.
+/// Sets this call's output, replacing any earlier output. Exceeding the function's output limit
+/// (64 MiB unless set at upload) aborts the call.
 pub fn set_output(output: impl AsRef<[u8]>) -> Result<()> {
     let output = output.as_ref();
     // SAFETY: the host reads the slice.
     check(unsafe { host::output_write(output.as_ptr(), output.len()) }).map(drop)
 }
 
-/// Calls a function of the same user, which starts at once, here or on another node.
-/// Errors: `NotFound`; `Full` when no node has room; `Limit` and `Quota` for too many calls.
+/// Calls a function of the same user. The call starts immediately, on this node or another.
+/// Errors: `NotFound`; `Full` if all nodes are at capacity; `Limit` or `Quota` for too many calls.
 pub fn chain(name: &str, input: impl AsRef<[u8]>) -> Result<Call> {
     let input = input.as_ref();
     // SAFETY: the host reads both slices.
@@ -40,14 +40,14 @@ pub fn chain_mpi(name: &str, ranks: u32, input: impl AsRef<[u8]>) -> Result<Call
     })
 }
 
-/// Waits until one of the calls has ended, however it did, and returns that one.
-/// Errors: `TimedOut`; `InvalidArgument` without any call.
+/// Waits until one of the calls completes or fails, and returns it.
+/// Errors: `TimedOut`; `InvalidArgument` if there are no calls.
 pub fn wait_any(calls: &[Call], timeout: Option<Duration>) -> Result<Call> {
     // SAFETY: the host reads the slice, and a `Call` is laid out as its number.
     Call::new(unsafe { host::await_any(calls.as_ptr().cast(), calls.len(), host::millis(timeout)) })
 }
 
-/// A call that this one made. If nobody waits for it, it runs on until the deadline of its tree.
+/// A chained call. If it is not awaited, it keeps running, at most until its call tree's deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(transparent)]
 pub struct Call(u32);
@@ -57,13 +57,13 @@ impl Call {
         check(returned).map(|id| Self(id as u32))
     }
 
-    /// Waits for its end, and returns its exit code.
-    /// Errors: `Failed`, `Limit`, `HostLost`, `TimedOut`, `Cancelled`; [`Call::failure`] says more.
+    /// Waits for the call to complete, and returns its exit code.
+    /// Errors: `Failed`, `Limit`, `HostLost`, `TimedOut`, `Cancelled`; see [`Call::failure`].
     pub fn wait(self) -> Result<u8> {
         self.wait_for(None)
     }
 
-    /// The same, but `TimedOut` if it still runs after so long.
+    /// Like [`Call::wait`], but fails with `TimedOut` if the timeout expires first.
     pub fn wait_timeout(self, timeout: Duration) -> Result<u8> {
         self.wait_for(Some(timeout))
     }
@@ -73,7 +73,7 @@ impl Call {
         check(unsafe { host::await_call(self.0, host::millis(timeout)) }).map(|code| code as u8)
     }
 
-    /// Waits for its end, and returns its output, whatever its exit code. Errors as [`Call::wait`].
+    /// Waits for the call and returns its output, whatever its exit code. Fails like [`Call::wait`].
     pub fn output(self) -> Result<Vec<u8>> {
         // SAFETY: the host fills the vector, and no more.
         unsafe {
@@ -83,13 +83,13 @@ impl Call {
         }
     }
 
-    /// Ends it and all calls below it, unless it has ended.
+    /// Cancels the call and its descendants, unless it has already completed.
     pub fn cancel(self) -> Result<()> {
         // SAFETY: no memory is named.
         check(unsafe { host::cancel(self.0) }).map(drop)
     }
 
-    /// What went wrong with it, for people; `None` while it runs, and if nothing did.
+    /// Describes why the call failed. Returns `None` if it is still running or did not fail.
     pub fn failure(self) -> Option<String> {
         // SAFETY: the host fills the vector, and no more.
         let text = unsafe {

@@ -1,13 +1,13 @@
-//! The errors of the host, which C knows as `FAASM_E*`.
+//! Host errors, which correspond to the `FAASM_E*` codes in C.
 
 use std::fmt;
 
-/// The result of asking the host.
+/// The result of a host call.
 pub type Result<T> = std::result::Result<T, Error>;
 
 macro_rules! errors {
     ($($code:literal $name:ident $text:literal,)*) => {
-        /// Why the host did not do what was asked.
+        /// The reason why a host call failed.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         #[non_exhaustive]
         pub enum Error {
@@ -28,7 +28,7 @@ macro_rules! errors {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 match self {
                     $(Self::$name => f.write_str($text),)*
-                    Self::Other(code) => write!(f, "error {code} of the host"),
+                    Self::Other(code) => write!(f, "host error {code}"),
                 }
             }
         }
@@ -36,27 +36,27 @@ macro_rules! errors {
 }
 
 errors! {
-    -1 InvalidArgument "an argument is not allowed",
-    -2 NotFound "there is no such thing",
-    -3 AlreadyExists "it exists already",
-    -4 OutOfMemory "no memory",
-    -5 Full "no node has room",
-    -6 TimedOut "the time or the deadline is over",
+    -1 InvalidArgument "invalid argument",
+    -2 NotFound "not found",
+    -3 AlreadyExists "already exists",
+    -4 OutOfMemory "out of memory",
+    -5 Full "all nodes are at capacity",
+    -6 TimedOut "the timeout or deadline expired",
     -7 Cancelled "the call was cancelled",
-    -8 HostLost "the node that ran the call, or has its output, was lost",
-    -9 Failed "the function trapped, ended with a result outside 0 to 255, or could not be run",
+    -8 HostLost "the node that ran the call or stored its output was lost",
+    -9 Failed "the function trapped, exited with a code outside 0 to 255, or could not be run",
     -10 Limit "a limit of the function was exceeded",
-    -11 Quota "the user's quota is used up",
-    -12 NotPermitted "not allowed",
-    -13 Locked "somebody else holds the lock",
+    -11 Quota "the user's quota is exhausted",
+    -12 NotPermitted "operation not permitted",
+    -13 Locked "the lock is held by another caller",
     -14 LockLost "the lock was lost",
-    -15 Deadlock "waiting would never end",
-    -16 Stale "the value was deleted and made again",
+    -15 Deadlock "waiting would deadlock",
+    -16 Stale "the value was deleted and recreated",
     -17 TryAgain "try again",
     -18 TooBig "too large",
     -19 Unavailable "too few nodes are up",
-    -20 Io "input or output failed",
-    -21 Unsupported "not offered here",
+    -20 Io "I/O error",
+    -21 Unsupported "operation not supported",
 }
 
 impl std::error::Error for Error {}

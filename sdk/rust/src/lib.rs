@@ -1,7 +1,7 @@
-//! What a function asks of faasm: its input and output, calls to other functions, state and locks.
+//! The faasm host interface for functions: input and output, calls to other functions, state and locks.
 //!
 //! A function is a program for `wasm32-wasip1`. Each call runs its `main` in a fresh instance, and
-//! its exit code is the call's result. Arguments, environment, files and clocks are those of `std`.
+//! its exit code is the call's result. Arguments, environment, files and clocks come from `std`.
 //!
 //! ```
 //! fn main() -> faasm::Result<()> {

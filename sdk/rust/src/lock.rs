@@ -1,4 +1,4 @@
-//! Locks of keys.
+//! Reader-writer locks on keys.
 
 use std::mem::ManuallyDrop;
 use std::time::Duration;
@@ -6,11 +6,11 @@ use std::time::Duration;
 use crate::error::{check, Result};
 use crate::host;
 
-/// The lock of a key: many readers or one writer, in the order in which they asked.
+/// A reader-writer lock on a key, granted in FIFO order.
 ///
 /// Locking fails with `TimedOut`, or with `Deadlock` when the wait would never end.
 #[derive(Debug, Clone, Copy)]
-#[must_use = "nothing is locked before `read` or `write`"]
+#[must_use = "the lock is not acquired until `read` or `write` is called"]
 pub struct Lock<'a> {
     key: &'a str,
     scope: u32,
@@ -22,17 +22,17 @@ impl<'a> Lock<'a> {
         Self { key, scope, timeout: None }
     }
 
-    /// Waits at most so long; zero takes only a lock that is free.
+    /// Limits the wait. With a zero timeout, locking succeeds only if the lock is free.
     pub fn timeout(self, timeout: Duration) -> Self {
         Self { timeout: Some(timeout), ..self }
     }
 
-    /// Takes it together with other readers.
+    /// Acquires the lock in shared mode.
     pub fn read(self) -> Result<LockGuard<'a>> {
         self.take(self.scope)
     }
 
-    /// Takes it alone.
+    /// Acquires the lock in exclusive mode.
     pub fn write(self) -> Result<LockGuard<'a>> {
         self.take(self.scope | host::LOCK_WRITE)
     }
@@ -47,14 +47,14 @@ impl<'a> Lock<'a> {
 
 /// Holds a lock until it is dropped, or the call ends.
 #[derive(Debug)]
-#[must_use = "dropping it unlocks"]
+#[must_use = "dropping the guard releases the lock"]
 pub struct LockGuard<'a> {
     key: &'a str,
     what: u32,
 }
 
 impl LockGuard<'_> {
-    /// Unlocks, and reports `LockLost` if this node was cut off meanwhile.
+    /// Unlocks, and reports `LockLost` if this node was partitioned in the meantime.
     pub fn unlock(self) -> Result<()> {
         ManuallyDrop::new(self).release()
     }

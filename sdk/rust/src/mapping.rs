@@ -1,4 +1,4 @@
-//! A node's copy of a value, in the memory of this instance.
+//! A cached value, mapped into this instance's memory.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::RefCell;
@@ -14,9 +14,9 @@ thread_local! {
     static USERS: RefCell<BTreeMap<*mut u8, usize>> = RefCell::default();
 }
 
-/// Memory that all instances on this node share: what one writes, the others read at once.
+/// Memory that all instances on this node share: writes are visible to the others immediately.
 ///
-/// It is not a slice, since others change it at any time. Locks make reads and writes consistent.
+/// It is not a slice, because other instances can change it at any time. Use locks for consistency.
 #[derive(Debug)]
 pub struct Mapping {
     start: *mut u8,
@@ -34,34 +34,34 @@ impl Mapping {
         Ok(Self { start, len })
     }
 
-    /// Its length in bytes.
+    /// The length in bytes.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether it has no bytes.
+    /// Whether the mapping is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Its first byte, to compute in place; valid until this is dropped.
+    /// A pointer for in-place access, valid until the mapping is dropped.
     pub fn as_ptr(&self) -> *mut u8 {
         self.start
     }
 
-    /// Copies bytes out of it. Panics if they pass its end.
+    /// Copies bytes out of the mapping. Panics if the range is out of bounds.
     pub fn read(&self, offset: usize, into: &mut [u8]) {
         // SAFETY: `range` checks that the bytes are mapped.
         unsafe { self.range(offset, into.len()).copy_to(into.as_mut_ptr(), into.len()) }
     }
 
-    /// Copies bytes into it. Panics if they pass its end.
+    /// Copies bytes into the mapping. Panics if the range is out of bounds.
     pub fn write(&self, offset: usize, bytes: &[u8]) {
         // SAFETY: `range` checks that the bytes are mapped, and no reference to them is handed out.
         unsafe { self.range(offset, bytes.len()).copy_from(bytes.as_ptr(), bytes.len()) }
     }
 
-    /// A copy of all of it.
+    /// Returns a copy of the whole mapping.
     pub fn to_vec(&self) -> Vec<u8> {
         let mut bytes = vec![0; self.len];
         self.read(0, &mut bytes);
@@ -70,7 +70,7 @@ impl Mapping {
 
     fn range(&self, offset: usize, len: usize) -> *mut u8 {
         let fits = offset <= self.len && len <= self.len - offset;
-        assert!(fits, "{len} bytes at {offset} pass the end of a mapping of {}", self.len);
+        assert!(fits, "{len} bytes at {offset} are outside a mapping of {} bytes", self.len);
         self.start.wrapping_add(offset)
     }
 }

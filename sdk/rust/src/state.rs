@@ -1,4 +1,4 @@
-//! Values of the state.
+//! Shared state.
 
 use crate::error::{check, Result};
 use crate::{host, Lock, Mapping};
@@ -12,12 +12,12 @@ macro_rules! with_key {
     };
 }
 
-/// Names an array of bytes that all functions of a user share.
+/// A named byte array that all functions of a user share.
 ///
-/// A value has an owner among the nodes, and each node that uses it has one copy for all of its
-/// instances. Reads and writes use that copy; [`push`](Self::push) and [`pull`](Self::pull) exchange
-/// it with the owner. Errors of all methods: `NotFound`; `InvalidArgument` for a bad key or a range
-/// past the end; `Unavailable` when too few nodes are up; `Quota`; `Locked` and `LockLost`.
+/// One node owns the value, and each node that uses it caches it once for all of its instances.
+/// Reads and writes use the cached value; [`push`](Self::push) and [`pull`](Self::pull) synchronise
+/// it with the owner. Any method can fail with `NotFound`; `InvalidArgument` for an invalid key or
+/// range; `Unavailable` when too few nodes are up; `Quota`; `Locked`; or `LockLost`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Value<'a> {
     key: &'a str,
@@ -29,43 +29,43 @@ impl<'a> Value<'a> {
         Self { key }
     }
 
-    /// Makes it, of so many zeros, durable on return. `AlreadyExists` if there is one.
+    /// Creates a zero-filled value, durable on return. Fails with `AlreadyExists` if it exists.
     pub fn create(self, size: u64) -> Result<()> {
         with_key!(state_create(self.key, size)).map(drop)
     }
 
-    /// Removes it.
+    /// Deletes the value.
     pub fn delete(self) -> Result<()> {
         with_key!(state_delete(self.key)).map(drop)
     }
 
-    /// The size of this node's copy if there is one, else of the value.
+    /// The size of the cached value if there is one, otherwise that of the stored value.
     pub fn size(self) -> Result<u64> {
         with_key!(state_size(self.key))
     }
 
-    /// The bytes of this node's copy, which is fetched if there is none.
+    /// Returns the cached value, fetching it first if necessary.
     pub fn get(self) -> Result<Vec<u8>> {
         Ok(self.map()?.to_vec())
     }
 
-    /// Replaces this node's copy. The next push makes the value if there is none.
+    /// Replaces the cached value. The next push creates the value if it does not exist.
     pub fn set(self, bytes: impl AsRef<[u8]>) -> Result<()> {
         let bytes = bytes.as_ref();
         with_key!(state_set(self.key, bytes.as_ptr(), bytes.len())).map(drop)
     }
 
-    /// Writes into this node's copy.
+    /// Writes into the cached value.
     pub fn set_range(self, offset: u64, bytes: &[u8]) -> Result<()> {
         with_key!(state_set_offset(self.key, bytes.as_ptr(), bytes.len(), offset)).map(drop)
     }
 
-    /// Maps this node's copy into memory. `TooBig` if it does not fit: map ranges then.
+    /// Maps the cached value into memory. If this fails with `TooBig`, map ranges instead.
     pub fn map(self) -> Result<Mapping> {
         self.map_with(0, 0)
     }
 
-    /// The same, after making a value of `size` zeros if there is none.
+    /// Maps the value, first creating it with `size` zero bytes if it does not exist.
     pub fn map_or_create(self, size: u64) -> Result<Mapping> {
         self.map_with(size, host::STATE_CREATE)
     }
@@ -74,7 +74,7 @@ impl<'a> Value<'a> {
         Mapping::new(|| Ok((with_key!(state_get(self.key, &mut size, flags))?, size as usize)))
     }
 
-    /// Maps a range; only that is fetched.
+    /// Maps a range, and fetches only that range.
     pub fn map_range(self, offset: u64, len: usize) -> Result<Mapping> {
         Mapping::new(|| Ok((with_key!(state_get_offset(self.key, offset, len, 0))?, len)))
     }
@@ -84,45 +84,45 @@ impl<'a> Value<'a> {
         with_key!(state_push(self.key)).map(drop)
     }
 
-    /// Sends just these bytes, so that other nodes can push other bytes of the same chunk.
+    /// Pushes only this range, so that other nodes can push other bytes of the same chunk.
     pub fn push_range(self, offset: u64, len: u64) -> Result<()> {
         with_key!(state_push_offset(self.key, offset, len)).map(drop)
     }
 
-    /// Makes this node's copy equal to the value. What was written and not pushed is lost.
+    /// Updates the cached value from the owner, discarding writes that were not pushed.
     pub fn pull(self) -> Result<()> {
         with_key!(state_pull(self.key)).map(drop)
     }
 
-    /// The same for a range.
+    /// Pulls only this range.
     pub fn pull_range(self, offset: u64, len: u64) -> Result<()> {
         with_key!(state_pull_offset(self.key, offset, len)).map(drop)
     }
 
-    /// Appends an element of at most 1 MiB at the owner, durable on return; makes the value if there
-    /// is none. This node's copy does not change.
+    /// Appends an element of at most 1 MiB at the owner, durable on return. Creates the value if
+    /// it does not exist. The cached value does not change.
     pub fn append(self, element: impl AsRef<[u8]>) -> Result<()> {
         let element = element.as_ref();
         with_key!(state_append(self.key, element.as_ptr(), element.len())).map(drop)
     }
 
-    /// Reads the first `count` elements from the owner, as far as they fit; returns how many bytes.
+    /// Reads the first `count` elements from the owner, as far as they fit. Returns the byte count.
     pub fn read_appended(self, count: u64, into: &mut [u8]) -> Result<usize> {
         let read = with_key!(state_read_appended(self.key, count, into.as_mut_ptr(), into.len()))?;
         Ok(read as usize)
     }
 
-    /// Forgets all elements.
+    /// Removes all appended elements.
     pub fn clear_appended(self) -> Result<()> {
         with_key!(state_clear_appended(self.key)).map(drop)
     }
 
-    /// Its lock among the instances of this node.
+    /// The value's node-local lock.
     pub fn local_lock(self) -> Lock<'a> {
         Lock::new(self.key, 0)
     }
 
-    /// Its lock among all instances of the cluster. Pull after locking, push before unlocking.
+    /// The value's cluster-wide lock. Pull after locking, and push before unlocking.
     pub fn global_lock(self) -> Lock<'a> {
         Lock::new(self.key, host::LOCK_CLUSTER)
     }

@@ -1,4 +1,4 @@
-// Each call runs main in a fresh instance. $(faasm sdk)/include/faasm.h has all that it may call.
+// Each call runs main in a fresh instance. $(faasm sdk)/include/faasm.h documents the API.
 #include <faasm.h>
 
 #include <cstdio>
@@ -10,7 +10,7 @@ int main()
     const uint8_t *bytes = read_call_input(&len);
     if (bytes == nullptr)
         return 1;
-    // What a function prints goes to the log of its call.
+    // Standard output goes to the call's log.
     std::printf("%zu bytes of input\n", len);
 
     const std::string input(bytes, bytes + len);

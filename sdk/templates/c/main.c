@@ -1,4 +1,4 @@
-// Each call runs main in a fresh instance. $(faasm sdk)/include/faasm.h has all that it may call.
+// Each call runs main in a fresh instance. $(faasm sdk)/include/faasm.h documents the API.
 #define _GNU_SOURCE
 #include <faasm.h>
 
@@ -11,7 +11,7 @@ int main(void)
     char *name = (char *)read_call_input(&len);
     if (name == NULL)
         return 1;
-    // What a function prints goes to the log of its call.
+    // Standard output goes to the call's log.
     printf("%zu bytes of input\n", len);
 
     name[strcspn(name, "\r\n")] = '\0';

@@ -3,7 +3,7 @@
 #define FAASM_POSIX_SETJMP_H
 
 #ifndef __wasm_exception_handling__
-#error "setjmp needs the newer toolchain (clang-22): run faasm setup. In C++ it also needs exceptions: leave out -fno-exceptions"
+#error "setjmp requires the clang-22 toolchain; run faasm setup. In C++ it also requires exceptions; remove -fno-exceptions"
 #elif __has_include_next(<setjmp.h>)
 #include_next <setjmp.h>
 #else

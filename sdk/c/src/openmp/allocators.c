@@ -103,7 +103,7 @@ void *omp_aligned_alloc(size_t alignment, size_t size, omp_allocator_handle_t ha
     }
     switch (pool->fallback) {
     case omp_atv_null_fb: return NULL;
-    case omp_atv_abort_fb: __omp_fail("an allocator with omp_atv_abort_fb has no %zu bytes", size);
+    case omp_atv_abort_fb: __omp_fail("an allocator with omp_atv_abort_fb failed to allocate %zu bytes", size);
     case omp_atv_allocator_fb: return omp_aligned_alloc(alignment, size, pool->other);
     default: return omp_aligned_alloc(alignment, size, omp_default_mem_alloc);
     }

@@ -17,7 +17,7 @@ void __kmpc_doacross_init(CALLER, int32_t dimensions, const dimension_t *loops)
     for (int at = 0; at < dimensions; at++) {
         self->extents[at] = loops[at].count > 0 ? loops[at].count : 0;
         if (__builtin_mul_overflow(bits, (uint64_t)self->extents[at], &bits) || bits / 8 > INT32_MAX)
-            __omp_fail("a loop with ordered(%d) has too many iterations: each takes a bit", dimensions);
+            __omp_fail("a loop with ordered(%d) has too many iterations to track (one bit each)", dimensions);
     }
     if (self->doacross->posted)
         return;

@@ -62,7 +62,7 @@ void __kmpc_error(const void *place, int32_t severity, const char *message)
 {
     enum { WARNING = 1 };
     if (!message)
-        message = "the program met an error directive";
+        message = "error directive encountered";
     if (severity != WARNING)
         __omp_fail("%s", message);
     __omp_warn("%s", message);
@@ -175,7 +175,7 @@ static int number_of(const char *name, int least, int otherwise)
         return otherwise;
     if (take_number(&text, least, &number) && !*text)
         return number;
-    ignore(name, least ? "a positive number" : "a number, 0 or more");
+    ignore(name, least ? "a positive number" : "a non-negative number");
     return otherwise;
 }
 
@@ -233,11 +233,11 @@ static void read_environment(void)
     const long processors = sysconf(_SC_NPROCESSORS_ONLN);
     settings->threads[0] = settings->processors = processors > 1 ? (int)processors : 1;
     settings->listed = 1;
-    read_by("OMP_NUM_THREADS", read_threads, "a positive number, or a list as in 4,2");
+    read_by("OMP_NUM_THREADS", read_threads, "a positive number, or a list such as 4,2");
     controls->threads = settings->threads[0];
     controls->schedule = omp_sched_static;
-    read_by("OMP_SCHEDULE", read_schedule, "static, dynamic, guided or auto, or as in dynamic,4");
-    read_by("OMP_STACKSIZE", read_stack, "a size below 2G, as in 512K or 16M");
+    read_by("OMP_SCHEDULE", read_schedule, "static, dynamic, guided or auto, with an optional chunk size (dynamic,4)");
+    read_by("OMP_STACKSIZE", read_stack, "a size below 2G, such as 512K or 16M");
     controls->dynamic = boolean_of("OMP_DYNAMIC", false);
     const bool nested = boolean_of("OMP_NESTED", settings->listed > 1);
     const int levels = number_of("OMP_MAX_ACTIVE_LEVELS", 0, nested ? MAX_LEVELS : 1);

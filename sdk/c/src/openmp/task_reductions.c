@@ -71,7 +71,7 @@ void *__kmpc_task_reduction_get_th_data(int32_t thread, taskgroup_t *group, void
         for (int at = 0; at < group->reduction_count; at++)
             if (is_of(&group->reductions[at], address, self->team->size))
                 return copy_for(&group->reductions[at], self->number);
-    __omp_fail("a task has in_reduction of a variable that no construct around it reduces");
+    __omp_fail("an in_reduction clause names a variable that no enclosing construct reduces");
 }
 
 void __omp_finish_reductions(taskgroup_t *group, int threads)

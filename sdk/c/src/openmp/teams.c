@@ -83,7 +83,7 @@ static void end_thread(void *initial)
 static void make_key(void)
 {
     if (pthread_key_create(&teams_key, end_thread) != 0)
-        __omp_fail("the program has used up all keys of pthread_key_create");
+        __omp_fail("pthread_key_create failed: no keys are left");
 }
 
 // Each thread of the program's own that uses OpenMP is the initial thread of a team of one.
@@ -165,8 +165,8 @@ static void staff(team_t *team, int workers)
     team->size = workers + 1;
     if (team->kept < team->size) {
         if (swap_if(&warned, false, true))
-            __omp_warn("a region has %d threads instead of %d: the function has reached its limit of memory "
-                       "or of threads (OMP_STACKSIZE sets what each thread takes)", team->kept, team->size);
+            __omp_warn("a region has %d threads instead of %d: the function has reached its memory "
+                       "or thread limit (OMP_STACKSIZE sets each thread's stack size)", team->kept, team->size);
         team->contention_group->workers -= (uint32_t)(team->size - team->kept);
         team->size = team->kept;
     }
@@ -232,8 +232,8 @@ static void take_arguments(void **arguments, int count, va_list list)
 static int checked(int count)
 {
     if (count > MAX_ARGUMENTS)
-        __omp_fail("a region uses %d local variables of the function around it, and at most %d are possible: "
-                   "put some into a struct", count, MAX_ARGUMENTS);
+        __omp_fail("a region uses %d local variables of the enclosing function, but the limit is %d; "
+                   "move some into a struct", count, MAX_ARGUMENTS);
     return count;
 }
 

@@ -337,7 +337,7 @@ static struct Library *open_path(const char *path, int flags)
         return NULL;
     for (const struct Opening *each = opening; each != NULL; each = each->before)
         if (strcmp(each->path, path) == 0)
-            return fail("%s: it needs itself, by way of what it needs", path);
+            return fail("%s: circular library dependency", path);
     char *const bytes = read_file(path, &about, &size);
     if (bytes == NULL)
         return fail("%s: cannot open shared object file: %s", path, strerror(errno));
@@ -385,7 +385,7 @@ WEAK void *dlsym(void *__restrict handle, const char *__restrict name)
     if (handle == RTLD_NEXT)
         place = HOST_BEHIND;
     else if (handle != RTLD_DEFAULT && !is_open(library))
-        return fail("dlsym: the handle is of no open library");
+        return fail("dlsym: invalid library handle");
     else if (handle != RTLD_DEFAULT)
         place = library->id;
     const int64_t found = host_library_find(place, name, strlen(name));
@@ -400,7 +400,7 @@ WEAK int dlclose(void *handle)
 {
     LOCKED(loader);
     if (handle == NULL || !is_open(handle)) {
-        fail("dlclose: the handle is of no open library");
+        fail("dlclose: invalid library handle");
         return -1;
     }
     if (handle != &program)

@@ -247,8 +247,8 @@ const char *gai_strerror(int error)
     case EAI_SOCKTYPE: return "Socket type not supported";
     case EAI_SERVICE: return "Service not known";
     case EAI_MEMORY: return "Out of memory";
-    case EAI_SYSTEM: return "System error: errno says which";
-    case EAI_OVERFLOW: return "Too little room";
+    case EAI_SYSTEM: return "System error (see errno)";
+    case EAI_OVERFLOW: return "Argument buffer overflow";
     default: return "Name resolution failed";
     }
 }

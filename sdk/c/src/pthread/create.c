@@ -22,7 +22,7 @@ __attribute__((used)) static void (*const entry)(int, pthread_t) = wasi_thread_s
 // Programs tend to print the error as a number, or not to look at it.
 static int lacks_memory(void)
 {
-    static const char text[] = "pthread_create: there is no memory for another stack: ask for smaller ones, or "
+    static const char text[] = "pthread_create: out of memory for the thread's stack; use smaller stacks, or "
                                "upload the function with more --memory\n";
     static atomic_int told;
     if (!atomic_exchange(&told, 1))

@@ -32,7 +32,7 @@ void __faasm_check_stack(void)
     const char *const here = __builtin_frame_address(0);
     if (written == 0 && here > self->stack_bottom && here <= self->stack_top)
         return;
-    static const char text[] = "a thread has overflowed its stack: give it a larger one, by pthread_attr_setstacksize, "
+    static const char text[] = "a thread has overflowed its stack; increase the size with pthread_attr_setstacksize, "
                                "OMP_STACKSIZE or -Wl,-z,stack-size=BYTES\n";
     write(STDERR_FILENO, text, sizeof text - 1);
     __builtin_trap();

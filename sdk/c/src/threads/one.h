@@ -11,7 +11,7 @@ namespace faasm {
 [[noreturn]] inline void waits_for_ever(const char *what)
 {
     fflush(stdout);
-    fprintf(stderr, "%s waits for another thread, and there is only one\n", what);
+    fprintf(stderr, "%s would block forever: the program is single-threaded\n", what);
     abort();
 }
 

@@ -56,7 +56,7 @@ WEAK void pthread_exit(void *result)
         fflush(NULL);
         host_thread_exit();
     }
-    fputs("pthread_exit: this wasi-sdk has none: return from the thread's function, or build with the toolchain of "
+    fputs("pthread_exit: not supported by this wasi-sdk; return from the thread function, or use the toolchain from "
           "`faasm setup`\n",
           stderr);
     abort();

@@ -1,8 +1,8 @@
-//! Each call runs `main` in a fresh instance. `cargo doc --open` shows what the crate `faasm` offers.
+//! Each call runs `main` in a fresh instance. `cargo doc --open` documents the `faasm` crate.
 
 fn main() -> faasm::Result<()> {
     let input = faasm::input();
-    // What a function prints goes to the log of its call.
+    // Standard output goes to the call's log.
     println!("{} bytes of input", input.len());
 
     let text = String::from_utf8_lossy(&input);
