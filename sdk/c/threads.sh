@@ -72,7 +72,7 @@ mentions() {
 
 # Whether a program that was linked without threads refers to pthread_create. One that loads libraries is linked with
 # all of the libc afterwards: so this is noted at once, where it will be asked.
-readonly creates_mark="pthread_create: no thread is made"
+readonly creates_mark="pthread_create: cannot create a thread"
 note_creates() {
     if [ -n "$fixed" ] && [[ $marks == *"$creates_mark"* ]]; then : >"$fixed/creates"; fi
 }

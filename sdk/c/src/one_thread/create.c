@@ -7,7 +7,7 @@
 int pthread_create(pthread_t *__restrict thread, const pthread_attr_t *__restrict attributes,
                    void *(*run)(void *), void *__restrict argument)
 {
-    static const char text[] = "pthread_create: no thread is made: this program was built without threads. "
+    static const char text[] = "pthread_create: cannot create a thread: this program was built without threads. "
                                "Compile and link it with -pthread\n";
     static int told;
     (void)thread, (void)attributes, (void)run, (void)argument;
